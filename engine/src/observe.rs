@@ -5,6 +5,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "events report the duration of each host query")]
 
+mod destination;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Instant;
@@ -17,18 +19,17 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
-use crate::footprint::Footprint;
 use crate::inspect::inspect;
 use crate::lost_host::observe_returned;
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
-use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters, host_address};
+use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Resource, Seen};
 use crate::schema::Schema;
 use crate::sensitive::{Secrets, propagate};
-use crate::state::{State, Status, Stored, reconnected};
+use crate::state::{State, Status, reconnected};
 use crate::value::Value;
 use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError};
 
@@ -126,6 +127,7 @@ impl<'a> Waves<'a> {
                 for addr in renamed.keys().chain(renamed.values()) {
                     observed.objects.remove(addr);
                     observed.destinations.remove(addr);
+                    observed.aliases.remove(addr);
                 }
                 // An object can move again in a later wave, so keep its address in the state.
                 observed.renamed.clone_from(&self.prior.moved_from);
@@ -582,7 +584,7 @@ fn lookups(
     }
     for (addr, configured) in &desired.objects {
         if !observed.destinations.contains_key(addr) {
-            lookups.extend(destination_lookup(inputs, state, addr, configured));
+            lookups.extend(destination::lookup(inputs, state, addr, configured));
         }
     }
     for lookup in &mut lookups {
@@ -626,40 +628,6 @@ fn object_lookup(
         return None;
     }
     Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks })
-}
-
-/// Returns the queries for the new location of an object that moves. A member's probe covers it.
-fn destination_lookup(
-    inputs: &Inputs,
-    state: &State,
-    addr: &InstanceAddr,
-    configured: &Value,
-) -> Option<Lookup> {
-    let stored = state.objects.get(addr)?;
-    let changes_host = stored.host_address()? != host_address(configured)?;
-    if !changes_host && !changes_path(inputs, addr, stored, configured) {
-        return None;
-    }
-    if inputs.registry.membership(addr).is_some() {
-        return None;
-    }
-    let asks = inputs.registry.look(addr, configured);
-    if asks.is_empty() {
-        return None;
-    }
-    let attrs = configured.clone();
-    Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Destination, asks })
-}
-
-/// Returns true if an object may be replaced by one that owns another path.
-fn changes_path(inputs: &Inputs, addr: &InstanceAddr, stored: &Stored, configured: &Value) -> bool {
-    let registry = &inputs.registry;
-    let Some(resource) = registry.find_resource(&addr.block.kind) else { return false };
-    if !resource.schema().attrs.iter().any(|attr| attr.replaces) {
-        return false;
-    }
-    let Some(recorded) = stored.value(addr, registry) else { return false };
-    !Footprint::of(addr, &recorded, registry).contains(&Footprint::of(addr, configured, registry))
 }
 
 /// Queries each host in one round trip. Returns the replies for each lookup, or `None` if one of
@@ -735,13 +703,18 @@ pub(crate) fn record_replies(
     observed: &mut Observed,
     diagnostics: &mut Diagnostics,
 ) {
-    let Some(replies) = replies else { return };
+    let Some(mut replies) = replies else { return };
     let Lookup { addr, attrs, subject, asks } = lookup;
     for (ask, facts) in asks.iter().zip(&replies).filter(|(ask, _)| ask.query == Query::Facts) {
         observed.clock_skew.compare(&ask.host, facts, asked);
     }
     let Subject::Data(config) = subject else {
         let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { return };
+        if matches!(subject, Subject::Destination)
+            && let Some(alias) = destination::take_alias(&asks, &mut replies)
+        {
+            observed.aliases.insert(addr.clone(), alias);
+        }
         let replies = with_missing_hosts(&**resource, &attrs, &asks, replies);
         let seen = match resource.seen(&attrs, &replies) {
             Seen::Present(seen) => Seen::Present(propagate(resource.schema(), &attrs, seen)),

@@ -23,6 +23,9 @@ pub struct Observed {
     /// What already exists at the new location of each object that moves.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub destinations: BTreeMap<InstanceAddr, Seen>,
+    /// The objects that would move to another name of one of their own files.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub aliases: BTreeMap<InstanceAddr, Alias>,
     /// Data sources, with the configuration that they were read with and the result.
     pub data: BTreeMap<InstanceAddr, (Value, Value)>,
     /// The previous address of each object that was renamed.
@@ -71,6 +74,15 @@ mod pairs {
     ) -> Result<BTreeMap<Host, WorldError>, D::Error> {
         Vec::<(Host, WorldError)>::deserialize(deserializer).map(BTreeMap::from_iter)
     }
+}
+
+/// Two paths that name the same file, through a link or a bind mount.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Alias {
+    /// The path in the state.
+    pub old_path: String,
+    /// The configured path.
+    pub new_path: String,
 }
 
 impl Observed {

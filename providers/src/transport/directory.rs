@@ -14,7 +14,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Content, Expect, FileReply, Op, Query, Reply, StepResults, Tracker, WantContent, WorldError,
+    Content, Expect, FileReply, Op, Query, Reply, Requirement, StepResults, Tracker, WantContent,
+    WorldError,
 };
 use tempfile::NamedTempFile;
 use time::OffsetDateTime;
@@ -94,6 +95,16 @@ impl Directory {
         Ok(Some((real, metadata)))
     }
 
+    /// Answers whether [`Requirement::Distinct`] is unmet.
+    fn distinct(&self, first: &str, second: &str) -> Result<Reply, WorldError> {
+        let Some((first_target, _)) = self.metadata(first)? else { return Ok(Reply::Absent) };
+        let Some((second_target, _)) = self.metadata(second)? else { return Ok(Reply::Absent) };
+        if first_target != second_target {
+            return Ok(Reply::Absent);
+        }
+        Ok(Reply::Value(format!("{first} and {second} are the same").as_str().into()))
+    }
+
     fn failed(&self, step: &str, error: &io::Error) -> WorldError {
         error::step_failed(&self.name, step, &error.to_string())
     }
@@ -104,6 +115,7 @@ impl Directory {
             Query::File { path, content } => self.file(path, content),
             Query::Directory { path } => self.directory(path),
             Query::Names { path } => self.names(path),
+            Query::Unmet(Requirement::Distinct(first, second)) => self.distinct(first, second),
             Query::Process { .. }
             | Query::Executable { .. }
             | Query::Readers { .. }

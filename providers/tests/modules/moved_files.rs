@@ -5,7 +5,7 @@ use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fakes, HostFault};
 
 use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
-use crate::Bench;
+use crate::{Bench, file};
 
 fn hcl(host: &str, path: &str, content: &str) -> String {
     format!(
@@ -89,4 +89,30 @@ async fn move_after_an_interrupted_update_keeps_a_file_that_appears_after_the_pl
         let retry = bench.attempt(&hcl(host, "/late", "new"), PlanOptions::default(), false).await;
         assert!(retry.err().unwrap_or_default().contains("/late"));
     }
+}
+
+/// Returns a cluster of services on directory hosts, with these module inputs.
+fn services_with(inputs: &str) -> String {
+    file("modules/etcd-systemd/example.hcl").replace("members =", &format!("{inputs}\nmembers ="))
+}
+
+async fn refusal_of(bench: &Bench, inputs: &str) -> String {
+    bench.attempt(&services_with(inputs), PlanOptions::default(), false).await.err().unwrap()
+}
+
+#[tokio::test]
+async fn file_moves_to_another_name_of_itself_only_by_way_of_a_third_path() {
+    let bench = Bench::new();
+    bench.apply(&services_with("")).await;
+    std::os::unix::fs::symlink("etcd", bench.dir.path().join("hosts/infra0/etc/link")).unwrap();
+    let ca = "ca_file = \"/etc/link/ca.crt\"";
+    let key_pair = "cert_file = \"/etc/link/member.crt\"\nkey_file = \"/etc/link/member.key\"";
+    for inputs in [ca, key_pair] {
+        let error = refusal_of(&bench, inputs).await;
+        assert!(error.contains("on infra0 are the same file"), "{error}");
+    }
+
+    bench.apply(&services_with("ca_file = \"/etc/etcd/third.crt\"")).await;
+    bench.apply(&services_with(ca)).await;
+    assert!(bench.read("infra0/etc/link/ca.crt").contains("BEGIN CERTIFICATE"));
 }

@@ -72,7 +72,14 @@ fn plan_names_what_a_host_lacks_and_the_input_that_avoids_it() {
     reader.assert_converged(&["infra0"]);
     lab::on("h1", "/srv/etcd/bin/etcdctl version && ln -s etcd /srv/link");
     reader.configure("etcd", "install_dir = \"/srv/link\"");
-    assert_refused(&reader, &["are the same directory"]);
+    // With /usr read-only, the scripts that run the tools follow `install_dir`.
+    assert_refused(&reader, &["Cannot move a file onto itself", "/srv/link/bin/etcdctl"]);
+    reader.configure("etcd", "binaries_dir = \"/srv/etcd/bin\"");
+    assert_refused(&reader, &["are the same directory", "etcd_version"]);
+    reader.configure("etcd", "etcd_version = \"3.7.4\"");
+    reader.run("quorate apply");
+    reader.assert_converged(&["infra0"]);
+    lab::on("h1", "/srv/link/bin/etcdctl version | grep -F 3.7.4");
 }
 
 fn check_session_limits_and_login_scripts(reader: &Reader) {

@@ -7,6 +7,7 @@ use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::{Configured, InstanceAt};
 use crate::footprint::owned_by;
+use crate::observed::Alias;
 use crate::plan::check::removes_file;
 use crate::resource::{Resource, Seen};
 use crate::world::Host;
@@ -31,6 +32,11 @@ impl Planner<'_> {
         resource: &dyn Resource,
     ) -> Result<(), Diagnostic> {
         let addr = &instance.addr;
+        let Some(host) = Host::of_object(&configured.typed) else { return Ok(()) };
+        // Even with equal content: the move can end by removing the old path, and so the only file.
+        if let Some(alias) = self.observed.aliases.get(addr) {
+            return Err(configured.refused(alias_error(alias, &host).into(), addr));
+        }
         let Some(Seen::Present(found)) = self.observed.destinations.get(addr) else {
             return Ok(());
         };
@@ -39,7 +45,6 @@ impl Planner<'_> {
         // The real plan of the object reports every other error.
         let Some(obstacle) = &mut error.obstacle else { return Ok(()) };
         obstacle.blocks_move = true;
-        let Some(host) = Host::of_object(&configured.typed) else { return Ok(()) };
 
         // An object that changes only some of its paths finds its own files at the others.
         let mut paths = vec![obstacle.path.clone()];
@@ -104,6 +109,15 @@ impl Planner<'_> {
             .iter()
             .any(|(owned_host, owned)| owned == path && owned_host.address() == host.address())
     }
+}
+
+fn alias_error(Alias { old_path, new_path }: &Alias, host: &Host) -> Diagnostic {
+    let detail = format!(
+        "{old_path} and {new_path} on {host} are the same file, so removing the old one could \
+         delete the new one. Nothing was changed."
+    );
+    let help = "Leave the file as it is. Keep the old path, or apply a third path first.";
+    Diagnostic::error("Cannot move a file onto itself", detail).help(help)
 }
 
 fn skipped_occupant_error(occupied: &OccupiedDestination) -> Diagnostic {
