@@ -116,3 +116,15 @@ async fn file_moves_to_another_name_of_itself_only_by_way_of_a_third_path() {
     bench.apply(&services_with(ca)).await;
     assert!(bench.read("infra0/etc/link/ca.crt").contains("BEGIN CERTIFICATE"));
 }
+
+#[tokio::test]
+async fn certificate_moves_only_with_its_key() {
+    let bench = Bench::new();
+    bench.apply(&services_with("")).await;
+    let paths = ["cert_file = \"/etc/etcd/new.crt\"", "key_file = \"/etc/etcd/new.key\""];
+    for path in paths {
+        let error = refusal_of(&bench, path).await;
+        assert!(error.contains("gets a new key when it moves"), "{error}");
+    }
+    bench.apply(&services_with(&paths.join("\n"))).await;
+}

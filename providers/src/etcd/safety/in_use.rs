@@ -12,7 +12,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use super::effect::Effect;
-use super::model::{Affected, CLUSTER, EXTERNAL_ETCD, Model};
+use super::model::{Affected, CLUSTER, EXTERNAL_ETCD, Model, removes_file};
 use super::process::{Setup, is_on};
 use super::refusals;
 use crate::attrs;
@@ -83,6 +83,10 @@ fn lost_file(
     let current = process.current.as_ref()?;
     let reads_file = |setup: &Setup<'_>| setup.host == current.host && setup.files.contains(path);
     if process.planned.as_ref().is_some_and(reads_file) {
+        let mut objects = model.on(&current.host).iter();
+        if objects.any(|object| moves_half_of_key_pair(object, &current.host, path)) {
+            return Some(refusals::half_of_key_pair_moves(&current.host, path));
+        }
         return Some(refusals::file_in_use(process, &current.host, path));
     }
     let is_running_member = process.is_member() && process.is_running == Some(true);
@@ -93,6 +97,14 @@ fn lost_file(
         return None;
     }
     Some(refusals::file_removed_early(process, path))
+}
+
+/// Returns true if a certificate is replaced, although one of its two files stays at `path`.
+fn moves_half_of_key_pair(object: &ScheduledObject<'_>, host: &Host, path: &str) -> bool {
+    let Some(after) = object.after else { return false };
+    let keeps_path =
+        ["cert_path", "key_path"].iter().any(|name| attrs::text(after, name) == Some(path));
+    keeps_path && is_on(object.after, host) && removes_file(object, path)
 }
 
 /// Removing a `kubelet_dropin` stops the kubelet, so a pod that remains could not restart.

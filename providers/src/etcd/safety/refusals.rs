@@ -65,6 +65,15 @@ pub(super) fn file_in_use(process: &Process<'_>, host: &Host, path: &str) -> Dia
     refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
 }
 
+pub(super) fn half_of_key_pair_moves(host: &Host, path: &str) -> Diagnostic {
+    let detail = format!(
+        "A certificate gets a new key when it moves, so this plan would remove {path} from {host} \
+         while it is in use."
+    );
+    let help = "Change the paths of both the certificate and its key, or neither.";
+    refusal(IN_USE, detail, help)
+}
+
 pub(super) fn certificate_left_behind(member: &Process<'_>, host: &Host, path: &str) -> Diagnostic {
     let name = &member.name;
     let detail =
