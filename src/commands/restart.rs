@@ -126,8 +126,9 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         let query =
             || condition::query(hosts, locked.state(), &changed, &[], result.is_ok(), interrupts);
         let mut found = query().await;
+        let is_aborted = *interrupts.stop.borrow() == StopSignal::Abort;
         // One slow response must not fail the command.
-        if result.is_ok() && found.problem.is_some() {
+        if result.is_ok() && found.problem.is_some() && !is_aborted {
             tokio::time::sleep(SECOND_QUERY_AFTER).await;
             found = query().await;
         }
