@@ -265,7 +265,13 @@ impl<'a> Loader<'a> {
         let files: Vec<String> = names.into_iter().filter(|name| is_configuration(name)).collect();
         if files.is_empty() {
             let detail = format!("The directory {dir:?} contains no configuration files (*.hcl).");
-            self.diags.error(Diagnostic::error("No configuration files", detail));
+            let help = if dir == "." {
+                "Change to the cluster's directory. To describe a new cluster here, run: quorate \
+                 init NAME=ADDRESS..."
+            } else {
+                "Check the module's `source`."
+            };
+            self.diags.error(Diagnostic::error("No configuration files", detail).help(help));
         }
         let mut texts = Vec::new();
         for file in files {
