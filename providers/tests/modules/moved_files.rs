@@ -92,18 +92,21 @@ async fn move_after_an_interrupted_update_keeps_a_file_that_appears_after_the_pl
 }
 
 /// Returns a cluster of services on directory hosts, with these module inputs.
-fn services_with(inputs: &str) -> String {
-    file("modules/etcd-systemd/example.hcl").replace("members =", &format!("{inputs}\nmembers ="))
+fn services_with(bench: &Bench, inputs: &str) -> String {
+    let hosts = bench.dir.path().join("hosts");
+    let inputs = format!("root_dir = \"{}\"\n{inputs}\nmembers =", hosts.display());
+    file("modules/etcd-systemd/example.hcl").replace("members =", &inputs)
 }
 
 async fn refusal_of(bench: &Bench, inputs: &str) -> String {
-    bench.attempt(&services_with(inputs), PlanOptions::default(), false).await.err().unwrap()
+    let hcl = services_with(bench, inputs);
+    bench.attempt(&hcl, PlanOptions::default(), false).await.err().unwrap()
 }
 
 #[tokio::test]
 async fn file_moves_to_another_name_of_itself_only_by_way_of_a_third_path() {
     let bench = Bench::new();
-    bench.apply(&services_with("")).await;
+    bench.apply(&services_with(&bench, "")).await;
     std::os::unix::fs::symlink("etcd", bench.dir.path().join("hosts/infra0/etc/link")).unwrap();
     let ca = "ca_file = \"/etc/link/ca.crt\"";
     let key_pair = "cert_file = \"/etc/link/member.crt\"\nkey_file = \"/etc/link/member.key\"";
@@ -112,19 +115,19 @@ async fn file_moves_to_another_name_of_itself_only_by_way_of_a_third_path() {
         assert!(error.contains("on infra0 are the same file"), "{error}");
     }
 
-    bench.apply(&services_with("ca_file = \"/etc/etcd/third.crt\"")).await;
-    bench.apply(&services_with(ca)).await;
+    bench.apply(&services_with(&bench, "ca_file = \"/etc/etcd/third.crt\"")).await;
+    bench.apply(&services_with(&bench, ca)).await;
     assert!(bench.read("infra0/etc/link/ca.crt").contains("BEGIN CERTIFICATE"));
 }
 
 #[tokio::test]
 async fn certificate_moves_only_with_its_key() {
     let bench = Bench::new();
-    bench.apply(&services_with("")).await;
+    bench.apply(&services_with(&bench, "")).await;
     let paths = ["cert_file = \"/etc/etcd/new.crt\"", "key_file = \"/etc/etcd/new.key\""];
     for path in paths {
         let error = refusal_of(&bench, path).await;
         assert!(error.contains("gets a new key when it moves"), "{error}");
     }
-    bench.apply(&services_with(&paths.join("\n"))).await;
+    bench.apply(&services_with(&bench, &paths.join("\n"))).await;
 }
