@@ -119,6 +119,8 @@ if [ "${2:-all}" != etcd ]; then
   printf 'the same, after a total loss:   '; timed rebuild
   printf 'the guides, shared connections: '; timed tests/lab/guide --mux --kubernetes
   mv "$work/etcd-alone" "$work/main.hcl"
+  # The control planes would compete with the plans below for the CPU.
+  tests/lab/lab reset h4 h5 >/dev/null
 fi
 forget_and_settle >/dev/null 2>&1
 quorate apply -auto-approve >/dev/null 2>&1
