@@ -2,6 +2,7 @@
 # Measures how long `validate` takes to report many errors in one large file, compared with
 # `terraform validate`: 10,000 lines with 1, 300 and 2,000 undeclared references, and a single
 # 10,000-line block with 300 and 3,000. Terraform times out after 90 s per case.
+# It has to be killed then, because it ignores SIGTERM while it reports errors.
 # Usage: benches/diagnostics.sh [RUNS [LINES]]
 # shellcheck source=benches/common.sh
 . "$(dirname "$0")/common.sh"
@@ -36,7 +37,7 @@ case_of() {
   grep -q 'local.missing' "$work/out"
   printf '; -json %s' "$(timed "$quorate" -C "$work/$name" validate -json)"
   if command -v terraform >/dev/null; then
-    printf '; terraform %s' "$(cd "$work/$name" && runs=1 timed timeout 90 terraform validate -no-color)"
+    printf '; terraform %s' "$(cd "$work/$name" && runs=1 timed timeout --foreground -s KILL 90 terraform validate -no-color)"
   fi
   printf '\n'
 }
