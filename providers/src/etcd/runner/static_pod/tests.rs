@@ -270,6 +270,10 @@ fn membership_change_does_not_rewrite_manifests() {
     // The manifest can still be corrected if no member has ever run.
     let planned = plan_in(&ObservedCluster::default(), &grown, Some(&created)).unwrap();
     assert!(lines(&planned.steps).contains(&GATED[3].to_owned()));
+    // The cluster may form before the apply, and then the member must not be stopped.
+    let steps = lines(&planned.steps);
+    let position = |text| steps.iter().position(|step| step.contains(text)).unwrap();
+    assert!(position("confirmed to have no leader") < position("remove /etc/kubernetes/manifests"));
     assert!(attrs::text(&planned.after, "manifest").unwrap().contains("infra3=https://10.0.0.9"));
 }
 

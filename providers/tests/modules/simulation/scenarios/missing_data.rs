@@ -1,7 +1,7 @@
 //! Regression scenarios in which members have no data, or only seem to have none.
 
 use quorate_engine::diag::NextStep;
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::super::desired::Desired;
 use super::super::outages::Outage;
@@ -279,5 +279,24 @@ async fn status_reports_a_deleted_bootstrap_guard() {
             })
         },
     )
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn initial_member_that_was_never_created_leaves_the_member_list() {
+    super::scenario_on_empty_hosts(3, true, |run| {
+        Box::pin(async move {
+            let created = ["m0", "m1"].map(|name| run.desired.addr_of(name).parse().unwrap());
+            let extent = Extent::Only(created.to_vec());
+            run.apply(PlanOptions { extent, ..PlanOptions::default() }, FOREVER).await?;
+            assert_eq!(run.simulation.voters().len(), 3);
+
+            run.desired.members.remove("m2");
+            let result = run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(result.status, ApplyStatus::Complete, "{}", text(&result.diagnostics));
+            assert_eq!(run.simulation.voters(), ["m0", "m1"]);
+            Ok(())
+        })
+    })
     .await;
 }

@@ -80,3 +80,16 @@ async fn comparison_ignores_only_members_that_leave_before_any_member_starts() {
     run.desired.members.insert("m3".into(), placement(3));
     assert_eq!(ignored(&run).await, "[]");
 }
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_comparison_excuses_a_member_that_is_down() {
+    let mut run = Run::new(3, true, 1, SharedTrace::default());
+    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    run.begin_outage(0, Outage::Stopped);
+    run.desired.flag = 1;
+    let safeguards = run.bench.plan(&run.hcl()).await.safeguards;
+    for (steps, down) in [(safeguards.before, r#"["m0"]"#), (safeguards.after, "[]")] {
+        let Op::Call { request, .. } = &steps[0].op else { panic!("{steps:?}") };
+        assert_eq!(request["change"]["CompareData"]["down"].to_string(), down);
+    }
+}
