@@ -28,6 +28,21 @@ pub(crate) fn owned_by(
     owned.collect()
 }
 
+/// Returns the paths of the files that an object with these attributes manages.
+pub(crate) fn files_of(
+    addr: &InstanceAddr,
+    attrs: &Value,
+    registry: &Registry,
+) -> Vec<(Host, String)> {
+    let mut files = Vec::new();
+    for ask in registry.look(addr, attrs) {
+        if let Query::File { path, .. } = ask.query {
+            files.push((ask.host, path));
+        }
+    }
+    files
+}
+
 /// Returns true if a query reads a file.
 pub(crate) fn is_file(ask: &Ask) -> bool {
     matches!(ask.query, Query::File { .. })

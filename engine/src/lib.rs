@@ -40,6 +40,7 @@ pub mod refactor;
 pub mod resource;
 pub mod schema;
 mod sensitive;
+mod shared_files;
 pub mod state;
 pub mod timeout;
 pub mod validate;

@@ -7,12 +7,12 @@
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
-use crate::files_in_use;
 use crate::inspect::{check_restarts, find_earlier_data, preflight};
 use crate::observe::{ObserveContext, observe, probe_members};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, make};
 use crate::state::State;
+use crate::{files_in_use, shared_files};
 
 /// Observes the hosts and creates a plan.
 ///
@@ -52,11 +52,16 @@ pub async fn prepare(
     let planning = planning?;
     // These checks query the hosts about the planned steps, which a pure planner cannot do.
     let in_use = files_in_use::check(&planning, &inputs.registry, context.look, diagnostics);
-    let ((), unmet, unstartable) = tokio::join!(
+    let ((), shared, unmet, unstartable) = tokio::join!(
         in_use,
+        shared_files::check(&planning.plan, state, &observed, &inputs.registry, context.look),
         preflight(inputs, &planning.plan, context.look),
         check_restarts(inputs, &planning.plan, context.look)
     );
+    diagnostics.extend_with(shared.refusal);
+    for failure in shared.failures {
+        diagnostics.push(failure.diagnostic());
+    }
     for error in unmet.into_iter().chain(unstartable) {
         diagnostics.push(error);
     }

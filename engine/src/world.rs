@@ -234,6 +234,13 @@ pub enum Query {
     },
     /// The firewalls that are active. [`Reply::Firewalls`], or `Absent` if the host cannot tell.
     Firewalls,
+    /// The directory entry that a path names, and then every directory, symbolic link and file that
+    /// opening it passes. Answered with [`Reply::Names`], or `Absent` if the host has no links. The
+    /// names are opaque, and equal for one entry however it is reached.
+    PathWalk {
+        /// The absolute path, which need not exist.
+        path: String,
+    },
     /// The mount point that `/etc/fstab` or a mount unit configures at or above a path, if nothing
     /// is mounted there. Answered with [`Reply::Value`], or `Absent` if no mount is missing.
     MissingMount {
@@ -345,7 +352,7 @@ pub enum Reply {
         /// The number of free bytes on the disk.
         free: u64,
     },
-    /// The names of a directory's entries, in any order.
+    /// The names of directory entries, in any order unless the query gives one.
     Names(Vec<String>),
     /// A file system.
     Disk(Disk),

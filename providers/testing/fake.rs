@@ -359,7 +359,7 @@ impl Fake {
                 let has_log = world.files.contains_key(&path.replace("/member/wal", "/member/id"));
                 Ok(if has_log { Reply::Done } else { Reply::Absent })
             }
-            Query::TerminatingPod { .. } => Ok(Reply::Absent),
+            Query::TerminatingPod { .. } | Query::PathWalk { .. } => Ok(Reply::Absent),
             Query::Log { .. } => Ok(Reply::Log { unit: world.log.clone(), pod: vec![] }),
             Query::Http { url } => world
                 .http

@@ -1,7 +1,7 @@
 //! Locks the hosts of a plan, and checks under these locks that the plan is still safe.
 //!
 //! Hours can pass between plan and apply, with a saved plan or at an open prompt. So the members
-//! are probed again, and the checks of clocks, of files in use and of restarts are repeated.
+//! are probed again, and the checks of clocks, of deleted files and of restarts are repeated.
 //! [`super::apply`] accepts only a [`Revalidated`] plan, so no command can skip this step.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
@@ -25,7 +25,7 @@ use crate::resource::Registry;
 use crate::state::{LockedState, State};
 use crate::value::Text;
 use crate::world::Host;
-use crate::{clock_skew, files_in_use};
+use crate::{clock_skew, files_in_use, shared_files};
 
 /// How long a cluster must differ from the plan before the plan is stale. Outlasts an election.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -101,13 +101,15 @@ pub async fn revalidate(
     // Only modules in which the plan issues a certificate count. Otherwise one wrong clock would
     // block every cluster.
     let certificate_hosts = clock_skew::relevant_hosts(plan, registry, |_| false);
-    let ((), (), unstartable, assumptions) = tokio::join!(
+    let ((), (), shared, unstartable, assumptions) = tokio::join!(
         query_clocks(&certificate_hosts, context, &mut clock_readings),
         files_in_use::check(&planning, registry, context.look, &mut errors),
+        shared_files::check(plan, state.state(), observed, registry, context.look),
         check_restarts(run.inputs, plan, context.look),
         check_assumptions(run, &planning, observed, state.state(), context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
+    errors.extend_with(shared.refusal);
     for error in unstartable {
         errors.push(error);
     }
@@ -118,6 +120,11 @@ pub async fn revalidate(
     }
     assumptions?;
     check_returned_machines(plan, observed, context).await?;
+    // A new plan skips a host that has failed since, and can still change the others.
+    if let Some(failure) = shared.failures.first() {
+        let detail = format!("{}\nNothing was changed.", failure.detail);
+        return Err(Rejection::Stale(stale_plan_error(detail).into()));
+    }
     Ok(Revalidated { planning, schedule })
 }
 

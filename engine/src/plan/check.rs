@@ -4,10 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Action, Change, Plan, PlannedObject, ReplaceOrder};
 use crate::diag::{Diagnostic, Diagnostics};
+use crate::footprint::files_of;
 use crate::resource::Registry;
 use crate::state::Machine;
 use crate::value::Value;
-use crate::world::{Host, Op, Query, Step};
+use crate::world::{Host, Op, Step};
 
 /// Refuses a plan that breaks an invariant.
 pub(super) fn check(plan: &Plan, registry: &Registry, diagnostics: &mut Diagnostics) {
@@ -143,13 +144,7 @@ pub(super) fn managed_files(
     registry: &Registry,
 ) -> Vec<(Host, String)> {
     let Some(attrs) = attrs else { return Vec::new() };
-    let mut files = Vec::new();
-    for ask in registry.look(&object.addr, attrs) {
-        if let Query::File { path, .. } = ask.query {
-            files.push((ask.host, path));
-        }
-    }
-    files
+    files_of(&object.addr, attrs, registry)
 }
 
 /// True if a step removes a file.

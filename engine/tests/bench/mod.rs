@@ -81,6 +81,7 @@ impl Look for Memory {
                 }),
                 None => Reply::Absent,
             },
+            Query::PathWalk { .. } => Reply::Absent,
             other => panic!("{other:?}"),
         };
         Ok(queries.iter().map(answer).collect())

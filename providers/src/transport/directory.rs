@@ -105,6 +105,29 @@ impl Directory {
         Ok(Reply::Value(format!("{first} and {second} are the same").as_str().into()))
     }
 
+    /// Answers [`Query::PathWalk`].
+    fn path_walk(&self, path: &str) -> Result<Reply, WorldError> {
+        let mut pending = vec![self.place(path)?];
+        let mut names = Vec::new();
+        while let Some(entry) = pending.pop() {
+            let Some(parent) = entry.parent() else { continue };
+            pending.push(parent.to_owned());
+            let Some(file_name) = entry.file_name() else { continue };
+            let directory =
+                canonical(parent).map_err(|error| self.failed(&format!("read {path}"), &error))?;
+            let name = directory.join(file_name).display().to_string();
+            // Links can form a loop.
+            if names.contains(&name) {
+                continue;
+            }
+            names.push(name);
+            if let Ok(target) = fs::read_link(&entry) {
+                pending.push(directory.join(target));
+            }
+        }
+        Ok(Reply::Names(names))
+    }
+
     fn failed(&self, step: &str, error: &io::Error) -> WorldError {
         error::step_failed(&self.name, step, &error.to_string())
     }
@@ -115,6 +138,7 @@ impl Directory {
             Query::File { path, content } => self.file(path, content),
             Query::Directory { path } => self.directory(path),
             Query::Names { path } => self.names(path),
+            Query::PathWalk { path } => self.path_walk(path),
             Query::Unmet(Requirement::Distinct(first, second)) => self.distinct(first, second),
             Query::Process { .. }
             | Query::Executable { .. }

@@ -63,6 +63,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Directory { path }
     | Query::Listing { path }
     | Query::Names { path }
+    | Query::PathWalk { path }
     | Query::Readers { path, .. }
     | Query::Locked { path }
     | Query::Usage { path, .. }

@@ -91,6 +91,19 @@ async fn move_after_an_interrupted_update_keeps_a_file_that_appears_after_the_pl
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn move_is_stale_if_its_host_fails_after_the_plan() {
+    let (bench, fakes) = hosts();
+    bench.apply(&hcl("infra0", "/file", "old")).await;
+    let host = fakes.host("infra0");
+    *bench.before_apply.lock().unwrap() = Some(Box::new(move || {
+        host.fault(0, HostFault::Unreachable);
+    }));
+    let result = bench.attempt(&hcl("infra0", "/moved", "old"), PlanOptions::default(), true).await;
+    let error = result.err().unwrap();
+    assert!(error.contains("Plan is stale"), "{error}");
+}
+
 /// Returns a cluster of services on directory hosts, with these module inputs.
 fn services_with(bench: &Bench, inputs: &str) -> String {
     let hosts = bench.dir.path().join("hosts");

@@ -68,6 +68,9 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::User { name } => commands.push(format!("user {index} {}", sh::quote(name))),
             Query::Listing { path } => commands.push(format!("listing {index} {}", word(path))),
             Query::Names { path } => commands.push(format!("names {index} {}", word(path))),
+            Query::PathWalk { path } => {
+                commands.push(format!("path_walk {index} {}", word(path)));
+            }
             Query::MissingMount { path } => {
                 commands.push(format!("missing_mount {index} {}", word(path)));
             }
@@ -462,7 +465,7 @@ impl<'a> ScriptOutput<'a> {
                 Ok(self.parsed(index, |text| Reply::Firewalls(evidence::firewalls(text))))
             }
             Query::Listing { .. } => Ok(self.listing(index)),
-            Query::Names { .. } => Ok(self.names(index)),
+            Query::Names { .. } | Query::PathWalk { .. } => Ok(self.names(index)),
             Query::Facts | Query::Http { .. } | Query::Api { .. } => {
                 Err(error::world("Unsupported query", format!("{host}: {query:?}"), ""))
             }

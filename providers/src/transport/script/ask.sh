@@ -74,6 +74,40 @@ listing() {
         printf '\n'
     fi
 }
+# Names the entry at path $1 by the inode of the nearest directory, which a bind mount keeps, and the
+# rest of the path. Two hard links to a file are different entries.
+entry_name() {
+    p=$1
+    [ ! -L "$p" ] || p=${p%/*}
+    while [ -n "$p" ] && [ ! -d "$p" ]; do p=${p%/*}; done
+    stat --printf %d:%i -- "$p/"
+    printf '%s\0' "${1#"$p"}"
+}
+# Resolves path $1 like Linux, which follows at most 40 links, and names each entry on the way.
+# The directories are collected in "$@", so that one process names them all.
+entries_on_path() {
+    entry_name "$1"
+    walked= rest=${1#/}/ links=0
+    set -- /
+    while [ -n "$rest" ]; do
+        f=$walked/${rest%%/*} rest=${rest#*/}
+        if [ -L "$f" ]; then
+            entry_name "$f"
+            [ $((links += 1)) -le 40 ] && a=$(readlink -- "$f") || break
+            case $a in /*) walked= ;; esac
+            rest=${a#/}/$rest
+            continue
+        fi
+        if [ -d "$f" ]; then set -- "$@" "$f"; else entry_name "$f"; fi
+        walked=${f%/}
+    done
+    stat --printf '%d:%i\0' -- "$@"
+}
+path_walk() {
+    printf 'e %s ' "$1"
+    entries_on_path "$2" | base64 -w 0
+    printf '\n'
+}
 names() {
     if [ -d "$2" ]; then
         printf 'e %s ' "$1"
