@@ -156,7 +156,9 @@ impl HostFiles<'_> {
             // The plan shows that a directory goes with everything below it.
             let unseen = deletions.find(|(deleted, _)| !kept.starts_with(&format!("{deleted}/")));
             if let Some((deleted, addr)) = unseen {
-                rows.push(format!("  - {host}: {kept} of {owner}, with {deleted} of {addr}"));
+                rows.push(format!(
+                    "  - {host}: {kept} of {owner} is lost if {addr} deletes {deleted}"
+                ));
             }
         }
         Ok(rows)
@@ -190,12 +192,12 @@ fn refusal(rows: &[String]) -> Option<Diagnostic> {
         return None;
     }
     let detail = format!(
-        "This plan would delete these files together with a path that leads to them, for example \
+        "These files stay managed, but depend on a path that this plan deletes, for example \
          through a link or a bind mount:\n{}\nNothing was changed.",
         rows.join("\n")
     );
     let help = "Leave the files as they are. If an object moves, keep its old path or apply a third \
-                path first. If it is no longer wanted, delete its block and remove it with \
-                `quorate state rm`.";
+                path first. If it is no longer wanted, remove it from the configuration, and from \
+                the state with `quorate state rm`.";
     Some(Diagnostic::error("Cannot delete files that are still managed", detail).help(help))
 }
