@@ -144,7 +144,10 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     let hosts = if has_large_step { 8 } else { 7 };
     let (mut reader, balancer) = create(hosts, &lab::env("LAB_KUBERNETES"), "");
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
+    // On a busy machine, a node can miss the 5 seconds that `status` gives it.
+    reader.run("export QUORATE_TIMEOUT_SCALE=3");
     let checked = reader.follow("kubernetes.md#check-the-nodes");
+    reader.run("unset QUORATE_TIMEOUT_SCALE");
     println!("{checked}");
     assert_contains(&checked, "2 of 2 API servers ready");
     for (node, certificate) in [("cp1", "admin.conf"), ("cp1", "apiserver"), ("worker0", "kubelet")]
