@@ -5,6 +5,12 @@ on:
   pull_request:
   push:
     branches: [main]
+  workflow_call:
+    inputs:
+      shard:
+        description: A shard of `./check all` to run instead.
+        type: string
+        required: true
 
 permissions:
   contents: read
@@ -28,6 +34,8 @@ jobs:
           conda create -qy -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba=2
           sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
       # The lab needs root. The next step makes the cache readable again, so that it can be saved.
-      - run: sudo --preserve-env=HOME,PATH .ci/run
+      - run: sudo --preserve-env=HOME,PATH .ci/run ${SHARD:+./check all "$SHARD"}
+        env:
+          SHARD: ${{ inputs.shard }}
       - run: sudo chown -R "$USER" ~/.cache/quorate-lab
         if: always()
