@@ -1,10 +1,10 @@
 //! Runs a provider's checks on the objects in the state, for a plan and after an apply.
 
 use crate::checks::{Inspection, Proposed};
-use crate::diag::Diagnostic;
+use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Action, Goal, Plan};
+use crate::plan::{Action, Goal, Plan, Planning};
 use crate::resource::Seen;
 use crate::state::State;
 use crate::world::{Host, Look, Step};
@@ -86,15 +86,24 @@ pub(crate) async fn check_restarts(
     checks.check_restarts(look, &proposed(plan)).await
 }
 
-/// Observes what earlier clusters have left on the hosts of the clusters that a plan may create.
+/// Adds to a plan what earlier clusters have left on the hosts of the clusters that it bootstraps.
+/// That changes no step. The observations keep it too, because a saved plan is made from them.
 pub(crate) async fn find_earlier_data(
     inputs: &Inputs,
-    plan: &Plan,
+    Planning { plan, clusters, .. }: &mut Planning,
     look: &dyn Look,
     observed: &mut Observed,
+    diagnostics: &mut Diagnostics,
 ) {
     let Some(checks) = &inputs.registry.checks else { return };
-    for result in checks.earlier_data(look, &proposed(plan)).await {
+    let mut objects = proposed(plan);
+    // New members of a running cluster copy its data, so they do not start empty.
+    objects.retain(|object| {
+        let mut new_clusters = clusters.iter().filter(|cluster| cluster.is_new());
+        let is_member = inputs.registry.has_member_type(object.addr);
+        !is_member || new_clusters.any(|cluster| cluster.members.contains_key(object.addr))
+    });
+    for result in checks.earlier_data(look, &objects).await {
         match result {
             Ok(found) => observed.earlier_data.push(found),
             Err((member, error)) => {
@@ -103,10 +112,11 @@ pub(crate) async fn find_earlier_data(
                     error.detail
                 );
                 let warning = Diagnostic::warning("Cannot search for earlier data", detail);
-                observed.remarks.push((member.clone(), warning.about(member.to_string())));
+                diagnostics.push(warning.about(member.to_string()));
             }
         }
     }
+    plan.earlier_data.clone_from(&observed.earlier_data);
 }
 
 /// Returns the objects that exist after a plan.

@@ -6,6 +6,9 @@
 #![expect(clippy::disallowed_methods, reason = "events report the duration of each host query")]
 
 mod destination;
+mod members;
+mod probes;
+mod shared_round_trips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -14,6 +17,11 @@ use std::vec::IntoIter;
 
 pub use futures_util::future::join_all;
 
+pub(crate) use self::members::probe_of;
+pub(crate) use self::probes::{probe_again, probe_in_place, probe_skipped_peers};
+
+use self::members::ConfiguredMembers;
+use self::shared_round_trips::SharedRoundTrips;
 use crate::addr::{InstanceAddr, Mode};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
@@ -23,13 +31,13 @@ use crate::inspect::inspect;
 use crate::lost_host::observe_returned;
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions, Targeting};
-use crate::quorum::{ObservedMember, ProbeResult, block_of, group_into_clusters};
+use crate::quorum::ObservedMember;
 use crate::readable::natural_sort_key;
 use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::resource::{Env, Resource, Seen};
 use crate::schema::Schema;
-use crate::sensitive::{Secrets, propagate};
-use crate::state::{State, Status, reconnected};
+use crate::sensitive::propagate;
+use crate::state::{State, reconnected};
 use crate::value::Value;
 use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError};
 
@@ -77,6 +85,8 @@ pub(crate) struct Waves<'a> {
     options: &'a PlanOptions,
     /// The state with the renames that have been detected so far.
     pub prior: Prior<'a>,
+    /// The members that the latest evaluation has found, in or outside the plan's scope.
+    configured: ConfiguredMembers,
     remaining: usize,
     /// The number of failed hosts before a wave that was expected to be the last.
     failed_before_last: Option<usize>,
@@ -94,9 +104,17 @@ impl<'a> Waves<'a> {
             config_graph,
             options,
             prior: Prior::of(state),
+            configured: ConfiguredMembers::default(),
             remaining: MAX_WAVES,
             failed_before_last: None,
         }
+    }
+
+    /// Returns the members of all clusters, without probe results, once everything has been read.
+    pub fn members(&self, observed: &Observed) -> BTreeMap<InstanceAddr, ObservedMember> {
+        let machines = observed.machines(&self.inputs.registry);
+        let (state, _) = reconnected(&self.prior.state, &machines);
+        members::find(self.inputs, &state, &self.configured, self.options, observed)
     }
 
     /// Returns the next wave, or `None` once everything has been read. The caller adds the results
@@ -135,6 +153,7 @@ impl<'a> Waves<'a> {
             }
             let failed = observed.failed.keys().cloned().collect();
             let targeting = Targeting::of(options, inputs, config_graph, state, &desired, &failed);
+            self.configured = ConfiguredMembers::of(&desired, &inputs.registry);
             desired.keep(&targeting);
             observed.excluded.clone_from(targeting.excluded_hosts());
             let lookups = lookups(inputs, state, observed, &desired, &targeting);
@@ -190,6 +209,8 @@ pub async fn observe(
         let started = context.clock();
         let answers = ask_all(&lookups, look, events, &mut observed.failed).await;
         let asked = started..=context.clock();
+        let asks = lookups.iter().flat_map(|lookup| &lookup.asks);
+        observed.contacted.extend(asks.map(|ask| ask.host.clone()));
         declared.extend(hosts_of(&lookups, options.goal == Goal::RenewOnly));
         for (lookup, replies) in lookups.into_iter().zip(answers) {
             record_replies(inputs, lookup, replies, &asked, &mut observed, diagnostics);
@@ -198,27 +219,42 @@ pub async fn observe(
             break;
         }
     }
-    let prior = waves.prior;
     if options.goal == Goal::RenewOnly {
         query_clocks(&declared, context, &mut observed).await;
     }
-    if !options.restore.is_empty() {
-        // The members that a restore replaces need no probe, so the first plan can have them.
-        let touched = BTreeSet::new();
-        let (members, _) =
-            probe_members(inputs, config_graph, state, options, &touched, context, &observed).await;
-        observed.members = Some(members);
-    } else if options.goal != Goal::Destroy {
-        let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
+    observed.members = waves.members(&observed);
+    check_and_probe(inputs, &waves.prior.state, options, context, &mut observed).await;
+    refuse_without_hosts(&observed, &declared, diagnostics);
+    diagnostics.reported().map(|()| observed)
+}
+
+/// Runs the checks and probes the members in the plan's scope, with one round trip for both.
+async fn check_and_probe(
+    inputs: &Inputs,
+    state: &State,
+    options: &PlanOptions,
+    context: ObserveContext<'_>,
+    observed: &mut Observed,
+) {
+    let look = context.look;
+    let (probes, skipped): (Vec<Lookup>, Vec<Lookup>) = (observed.members.iter())
+        .filter_map(|(addr, member)| probe_of(inputs, options, observed, addr, member))
+        .partition(|probe| observed.objects.contains_key(&probe.addr));
+    observed.skipped_members = skipped.into_iter().map(|probe| probe.addr).collect();
+
+    let shared = SharedRoundTrips::new(look, &probes);
+    // A cluster that is restored or destroyed needs no findings about its health.
+    if options.restore.is_empty() && options.goal != Goal::Destroy {
+        let (state, _) = reconnected(state, &observed.machines(&inputs.registry));
         if options.goal == Goal::Converge {
-            observed.returned = observe_returned(&state, &inputs.registry, &observed, look).await;
+            observed.returned = observe_returned(&state, &inputs.registry, observed, look).await;
         }
-        let inspection = inspect(inputs, &state, &observed, look).await;
+        let inspection = inspect(inputs, &state, observed, &shared).await;
         observed.remarks.extend(inspection.findings);
         observed.control_planes = inspection.control_planes;
     }
-    refuse_without_hosts(&observed, &declared, diagnostics);
-    diagnostics.reported().map(|()| observed)
+    let replies = shared.into_replies();
+    probes::record(inputs, probes, replies, context, observed).await;
 }
 
 /// Queries the hosts' clocks. A plan that ignores the configuration has no data source for this.
@@ -276,242 +312,6 @@ pub async fn refresh_remarks(
     }
     remarks.extend(findings.into_iter().map(|(_, finding)| finding));
     remarks
-}
-
-/// The members of the clusters that a plan affects, before they are probed.
-pub(crate) struct AffectedMembers {
-    pub members: BTreeMap<InstanceAddr, ObservedMember>,
-    /// The probes of those members that can be probed.
-    pub lookups: Vec<Lookup>,
-    targeting: Targeting,
-}
-
-/// Finds all members of the clusters that the `touched` objects belong to, including members
-/// outside the plan's scope. Those on hosts that were unreachable earlier or are excluded on the
-/// command line get no probe, so they count as down.
-pub(crate) fn affected_members(
-    inputs: &Inputs,
-    config_graph: &ConfigGraph,
-    state: &State,
-    options: &PlanOptions,
-    touched: &BTreeSet<InstanceAddr>,
-    observed: &Observed,
-) -> AffectedMembers {
-    let mut members = BTreeMap::new();
-    let mut lookups = Vec::new();
-    let prior = Prior::of(state).readdressed(&observed.renamed);
-    let (state, _) = reconnected(&prior.state, &observed.machines(&inputs.registry));
-    let desired = Desired::find(inputs, config_graph, &state, observed, options);
-    let targeting =
-        Targeting::of(options, inputs, config_graph, &state, &desired, &BTreeSet::new());
-    let is_skipped = |host: &Host| observed.failed.contains_key(host) || targeting.excludes(host);
-    let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
-    let mut member_objects = member_objects(inputs, &state, &desired.objects, observed);
-    for (addr, member) in &mut member_objects {
-        if member.existing.is_none() && desired.imports.contains_key(addr) {
-            member.existing = imported_member(inputs, addr, observed);
-        }
-    }
-    // The members of a block may share no peer URL if all were replaced and the old ones have
-    // not left yet. Only probing shows whether they form one cluster.
-    let blocks: BTreeSet<_> = touched.iter().map(block_of).collect();
-    let clusters = group_into_clusters(&member_objects, &membership).into_iter();
-    let is_wanted =
-        |addr: &InstanceAddr| blocks.contains(&block_of(addr)) || options.is_in_restore(addr);
-    let affected = clusters.filter(|cluster| cluster.members.keys().any(is_wanted));
-    for (addr, member) in affected.flat_map(|cluster| cluster.members) {
-        let attrs = member.attrs().cloned().unwrap_or(Value::NULL);
-        let asks = membership(&addr).map_or(Vec::new(), |membership| membership.look(&attrs));
-        let can_be_probed = !asks.is_empty() && !asks.iter().any(|ask| is_skipped(&ask.host));
-        if can_be_probed && !options.is_in_restore(&addr) {
-            lookups.push(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks });
-        }
-        let is_replaced = options.replace.contains(&addr);
-        members.insert(addr, ObservedMember { is_replaced, ..member });
-    }
-    AffectedMembers { members, lookups, targeting }
-}
-
-/// Probes the [`affected_members`].
-pub(crate) async fn probe_members(
-    inputs: &Inputs,
-    config_graph: &ConfigGraph,
-    state: &State,
-    options: &PlanOptions,
-    touched: &BTreeSet<InstanceAddr>,
-    context: ObserveContext<'_>,
-    observed: &Observed,
-) -> (BTreeMap<InstanceAddr, ObservedMember>, Vec<(InstanceAddr, Diagnostic)>) {
-    let AffectedMembers { mut members, mut lookups, targeting } =
-        affected_members(inputs, config_graph, state, options, touched, observed);
-    let is_skipped = |host: &Host| observed.failed.contains_key(host) || targeting.excludes(host);
-    let mut remarks = run_probes(inputs, lookups.clone(), context, &mut members).await;
-    // One dropped connection must not refuse a plan, so a member is down only if two probes fail.
-    // A member whose query timed out is not probed again, because that would double the wait.
-    lookups.retain(|lookup| {
-        let probe = members.get(&lookup.addr).and_then(|member| member.probe.as_ref());
-        matches!(probe, None | Some(ProbeResult::Down(_)))
-    });
-    remarks.retain(|(addr, _)| lookups.iter().all(|lookup| lookup.addr != *addr));
-    remarks.extend(run_probes(inputs, lookups, context, &mut members).await);
-    probe_open_changes(inputs, context, &mut members, is_skipped).await;
-    (members, remarks)
-}
-
-/// Probes the members that have not responded at the other end of their unfinished changes.
-async fn probe_open_changes(
-    inputs: &Inputs,
-    context: ObserveContext<'_>,
-    members: &mut BTreeMap<InstanceAddr, ObservedMember>,
-    is_skipped: impl Fn(&Host) -> bool,
-) {
-    let mut other_ends = BTreeMap::new();
-    for (addr, member) in members.iter() {
-        if let Some(attrs) = other_end_of_change(inputs, addr, member, &is_skipped) {
-            let other_end =
-                ObservedMember { existing: Some(attrs.clone()), ..ObservedMember::default() };
-            other_ends.insert(addr.clone(), other_end);
-        }
-    }
-    probe_in_place(inputs, context, &mut other_ends).await;
-    for (addr, other_end) in other_ends {
-        let responds = other_end.view().is_some();
-        let is_up = other_end.probe.as_ref().is_some_and(ProbeResult::has_leader);
-        // Without a sign of life there, the result of the first probe stands.
-        if !responds && !is_up {
-            continue;
-        }
-        let member = members.entry(addr).or_default();
-        member.probe = other_end.probe;
-        if member.existing.is_none() {
-            member.existing = other_end.existing;
-        }
-    }
-}
-
-/// Returns the attributes with which a silent member may be running instead of the probed ones. An
-/// interrupted change leaves it with either the new or the recorded attributes.
-fn other_end_of_change<'m>(
-    inputs: &Inputs,
-    addr: &InstanceAddr,
-    member: &'m ObservedMember,
-    is_skipped: &impl Fn(&Host) -> bool,
-) -> Option<&'m Value> {
-    let interrupted_change = member.interrupted_change.as_ref()?;
-    let was_probed = member.probe.is_some();
-    let responds = member.view().is_some();
-    if !was_probed || responds {
-        return None;
-    }
-    let membership = inputs.registry.membership(addr)?;
-    let already_asked = membership.look(member.attrs()?);
-    [interrupted_change].into_iter().chain(&member.recorded).find(|attrs| {
-        let asks = membership.look(attrs);
-        asks != already_asked && !asks.iter().any(|ask| is_skipped(&ask.host))
-    })
-}
-
-/// Probes members with their existing attributes.
-pub(crate) async fn probe_in_place(
-    inputs: &Inputs,
-    context: ObserveContext<'_>,
-    members: &mut BTreeMap<InstanceAddr, ObservedMember>,
-) {
-    let lookup = |(addr, member): (&InstanceAddr, &ObservedMember)| {
-        let attrs = member.existing.clone()?;
-        let asks = inputs.registry.membership(addr)?.look(&attrs);
-        Some(Lookup { addr: addr.clone(), attrs, subject: Subject::Object, asks })
-    };
-    let lookups = members.iter().filter_map(lookup).collect();
-    run_probes(inputs, lookups, context, members).await;
-}
-
-/// Returns the current attributes of an imported member, so it can be probed like a stored one.
-fn imported_member(inputs: &Inputs, addr: &InstanceAddr, observed: &Observed) -> Option<Value> {
-    let Some(Seen::Present(seen)) = observed.objects.get(addr) else { return None };
-    let resource = inputs.registry.find_resource(&addr.block.kind)?;
-    Some(propagate(resource.schema(), seen, resource.complete_import(seen.clone()).ok()?))
-}
-
-/// Probes members once, and sets their probe results. Returns the warnings about each member.
-async fn run_probes(
-    inputs: &Inputs,
-    lookups: Vec<Lookup>,
-    context: ObserveContext<'_>,
-    members: &mut BTreeMap<InstanceAddr, ObservedMember>,
-) -> Vec<(InstanceAddr, Diagnostic)> {
-    let mut unreachable = BTreeMap::new();
-    let answers = ask_all(&lookups, context.look, context.events, &mut unreachable).await;
-    let mut remarks = Vec::new();
-    for (Lookup { addr, attrs, asks, .. }, replies) in lookups.into_iter().zip(answers) {
-        let Some(replies) = replies else {
-            if let Some(error) = asks.iter().find_map(|ask| unreachable.get(&ask.host)) {
-                let detail = format!("{}\nThe member counts as down.", error.detail);
-                let warning = Diagnostic::warning("Cannot probe member", detail);
-                remarks.push((addr.clone(), warning.about(addr.to_string())));
-            }
-            continue;
-        };
-        let Some(membership) = inputs.registry.membership(&addr) else { continue };
-        let (probe, findings) = membership.probe_result(&addr, &attrs, &replies);
-        // Another member may still be running at this member's new location.
-        let is_from_other_member = members
-            .iter()
-            .any(|(other_addr, other)| *other_addr != addr && is_response_of(&probe, other));
-        if is_from_other_member {
-            continue;
-        }
-        let Some(member) = members.get_mut(&addr) else { continue };
-        member.probe = Some(probe);
-        for finding in findings {
-            let redacted = Secrets::of(&attrs).redact_diagnostic(finding);
-            remarks.push((addr.clone(), redacted.about(addr.to_string())));
-        }
-    }
-    remarks
-}
-
-/// Returns true if a probe result has the IDs with which `member` has already responded.
-fn is_response_of(probe: &ProbeResult, member: &ObservedMember) -> bool {
-    let ProbeResult::Responding(response) = probe else { return false };
-    let Some(view) = member.view() else { return false };
-    response.cluster_id == view.cluster_id && response.member_id == view.member_id
-}
-
-/// Returns the objects that are cluster members.
-fn member_objects(
-    inputs: &Inputs,
-    state: &State,
-    desired: &BTreeMap<InstanceAddr, Value>,
-    observed: &Observed,
-) -> BTreeMap<InstanceAddr, ObservedMember> {
-    let mut member_objects = BTreeMap::new();
-    let addrs: BTreeSet<&InstanceAddr> = state.objects.keys().chain(desired.keys()).collect();
-    for addr in addrs.into_iter().filter(|addr| inputs.registry.membership(addr).is_some()) {
-        let Some(resource) = inputs.registry.find_resource(&addr.block.kind) else { continue };
-        let schema = resource.schema();
-        let configured = desired.get(addr).cloned();
-        let stored = state.objects.get(addr);
-        let recorded = stored.and_then(|stored| {
-            stored.revealed_by(schema, configured.as_ref(), observed.objects.get(addr)).ok()
-        });
-        // A partially created object uses its configured location. If it has to leave its host, it
-        // uses its recorded location instead, because it may run there, and others may list it.
-        let is_partially_created = stored.is_some_and(|stored| stored.status == Status::Creating);
-        let stays_on_host = configured
-            .as_ref()
-            .is_some_and(|configured| !observed.is_on_other_host(addr, configured));
-        let existing = if is_partially_created && stays_on_host { None } else { recorded.clone() };
-        let member = ObservedMember {
-            existing,
-            configured,
-            recorded,
-            interrupted_change: stored.and_then(|stored| stored.at_target(schema)),
-            ..state.recorded_member(addr)
-        };
-        member_objects.insert(addr.clone(), member);
-    }
-    member_objects
 }
 
 /// Returns the hosts that data sources query, or all queried hosts for a state-only plan.

@@ -30,12 +30,16 @@ pub struct Observed {
     pub data: BTreeMap<InstanceAddr, (Value, Value)>,
     /// The previous address of each object that was renamed.
     pub renamed: BTreeMap<InstanceAddr, InstanceAddr>,
-    /// The members of the clusters that the plan affects, or `None` if they have not been probed.
-    pub members: Option<BTreeMap<InstanceAddr, ObservedMember>>,
+    /// The members of all clusters.
+    pub members: BTreeMap<InstanceAddr, ObservedMember>,
+    /// The members that were not contacted because they are outside the plan's scope. They count
+    /// as unreachable.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub skipped_members: BTreeSet<InstanceAddr>,
     /// The lost hosts that have responded, by their keys in the state.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub returned: BTreeMap<Text, ReturnedHost>,
-    /// What earlier clusters have left on the hosts of clusters whose members are all new.
+    /// What earlier clusters have left on the hosts of the clusters that the plan bootstraps.
     pub earlier_data: Vec<EarlierData>,
     /// The condition of the control planes in the state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -46,6 +50,9 @@ pub struct Observed {
     /// The hosts whose clocks differ too much from the local clock.
     #[serde(skip)]
     pub clock_skew: ClockSkew,
+    /// The hosts that the refresh has queried.
+    #[serde(skip)]
+    pub contacted: BTreeSet<Host>,
     /// The hosts that `-exclude` forbids to contact.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub excluded: BTreeSet<Host>,
@@ -86,6 +93,23 @@ pub struct Alias {
 }
 
 impl Observed {
+    /// Returns true if a host is unreachable or excluded.
+    pub(crate) fn is_missing(&self, host: &Host) -> bool {
+        self.failed.contains_key(host) || self.excluded.contains(host)
+    }
+
+    /// Returns the members whose current or configured hosts the refresh has queried.
+    pub(crate) fn members_on_contacted_hosts(&self) -> BTreeSet<InstanceAddr> {
+        let mut members = BTreeSet::new();
+        for (addr, member) in &self.members {
+            let ends = member.existing.iter().chain(&member.configured);
+            if ends.filter_map(Host::of_object).any(|host| self.contacted.contains(&host)) {
+                members.insert(addr.clone());
+            }
+        }
+        members
+    }
+
     /// Returns true if the refresh has found an object on another host than the `configured` one.
     pub(crate) fn is_on_other_host(&self, addr: &InstanceAddr, configured: &Value) -> bool {
         let Some(Seen::Present(seen)) = self.objects.get(addr) else { return false };

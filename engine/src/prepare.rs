@@ -1,14 +1,14 @@
 //! Observes the hosts and creates a plan.
 //!
-//! Most plans change no cluster member, so members are not probed by default. If a member does
-//! change, the members are probed for the current membership, leader and health, and the plan is
-//! recomputed.
+//! The hosts are observed once, and the plan is made from that. The exception is a plan that covers
+//! only a part of a cluster, as with `-target`. It contacts the other members only if it turns out
+//! to need them, and is then made again.
 
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::inspect::{check_restarts, find_earlier_data, preflight};
-use crate::observe::{ObserveContext, observe, probe_members};
+use crate::observe::{ObserveContext, observe, probe_skipped_peers};
 use crate::observed::Observed;
 use crate::plan::{PlanOptions, Planning, make};
 use crate::state::State;
@@ -28,19 +28,18 @@ pub async fn prepare(
 ) -> Result<(Planning, Observed), Reported> {
     let mut observed = observe(inputs, config_graph, state, options, context, diagnostics).await?;
     let earlier_diagnostics = diagnostics.clone();
-    let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics);
-    if let Ok(Planning { unprobed, plan, .. }) = &planning
-        && !unprobed.is_empty()
-    {
-        let (members, remarks) =
-            probe_members(inputs, config_graph, state, options, unprobed, context, &observed).await;
-        observed.members = Some(members);
-        observed.remarks.extend(remarks);
-        find_earlier_data(inputs, plan, context.look, &mut observed).await;
-        // Discard the first plan's diagnostics: the second plan reports them more accurately.
-        *diagnostics = earlier_diagnostics;
-        planning = make(inputs, config_graph, state, &observed, options, diagnostics);
-    }
+    let planning = loop {
+        let planning = make(inputs, config_graph, state, &observed, options, diagnostics);
+        let needed = match &planning {
+            Ok(planning) => planning.plan.involved_members.clone(),
+            // Skipped members count as unreachable, which may be the only reason for the refusal.
+            Err(_) => observed.members_on_contacted_hosts(),
+        };
+        if !probe_skipped_peers(inputs, options, &needed, context, &mut observed).await {
+            break planning;
+        }
+        *diagnostics = earlier_diagnostics.clone();
+    };
     if planning.is_err() {
         // Report unreachable hosts first, because they may have caused the other errors.
         let others = std::mem::take(diagnostics);
@@ -49,7 +48,8 @@ pub async fn prepare(
         }
         diagnostics.extend(others);
     }
-    let planning = planning?;
+    let mut planning = planning?;
+    find_earlier_data(inputs, &mut planning, context.look, &mut observed, diagnostics).await;
     // These checks query the hosts about the planned steps, which a pure planner cannot do.
     let in_use = files_in_use::check(&planning, &inputs.registry, context.look, diagnostics);
     let ((), shared, unmet, unstartable) = tokio::join!(

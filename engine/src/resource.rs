@@ -31,7 +31,7 @@ use crate::verify::{Safeguarder, Verifier};
 use crate::world::{Ask, Host, Reply, Step};
 
 /// A resource type's rejection of a configuration or change.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct Refusal {
     /// The attribute at fault, underlined in the configuration.
     pub attr: Option<&'static str>,
@@ -95,8 +95,7 @@ pub struct PlanRequest<'a> {
     pub is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
-    /// The cluster that the object is a member of. `None` for types that are not members, and in
-    /// the first planning pass, which only determines whether members must be probed.
+    /// The cluster that the object is a member of. See [`PlanRequest::cluster_of_member`].
     pub cluster: Option<&'a ObservedCluster>,
     /// The object itself, among the members of `cluster`.
     pub member: Option<&'a ObservedMember>,
@@ -106,6 +105,22 @@ pub struct PlanRequest<'a> {
     /// The hosts that no step or query may use, because they are unreachable or excluded. Empty if
     /// the plan has all configured hosts. See [`Resource::spans_hosts`].
     pub missing: &'a [Host],
+}
+
+impl<'a> PlanRequest<'a> {
+    /// Returns the cluster of a member.
+    ///
+    /// # Errors
+    /// The member exists only because of another change in this plan, so the observations lack it.
+    /// Planned without its cluster, it would bootstrap a second one.
+    pub fn cluster_of_member(&self) -> Result<&'a ObservedCluster, Refusal> {
+        self.cluster.ok_or_else(|| {
+            let detail = "The member depends on other changes in this plan, so its cluster could \
+                          not be queried about it. Nothing was changed.";
+            let help = "Apply its dependencies first, using -target.";
+            Diagnostic::error("Member not known until apply", detail).help(help).into()
+        })
+    }
 }
 
 /// The planned change of one object.
@@ -146,6 +161,14 @@ pub struct Planned {
     /// See [`Planned::held_back`].
     #[serde(skip)]
     pub held_back: Option<String>,
+    /// True if a member may need steps that depend on the condition of its peers. The plan then
+    /// involves its cluster, even if there are no such steps now.
+    #[serde(skip)]
+    pub depends_on_peers: bool,
+    /// How a member that stays as it is contradicts its configuration. This refuses a plan that
+    /// involves the member's cluster, but not one that leaves it alone.
+    #[serde(skip)]
+    pub objection: Option<Box<Refusal>>,
 }
 
 impl Planned {
@@ -164,6 +187,8 @@ impl Planned {
             signed_by: None,
             warnings: Vec::new(),
             held_back: None,
+            depends_on_peers: false,
+            objection: None,
         }
     }
 

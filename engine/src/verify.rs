@@ -45,7 +45,7 @@ pub enum Job {
 pub struct ScheduledPlan<'a> {
     /// All objects. Those outside the plan's scope are included as unchanged.
     pub objects: Vec<ScheduledObject<'a>>,
-    /// The clusters that the member objects form, probed or not.
+    /// The clusters that the member objects form.
     pub clusters: Vec<Arc<ObservedCluster>>,
     /// Returns true if the first job has succeeded whenever the second one starts.
     pub precedes: &'a dyn Fn(Job, Job) -> bool,

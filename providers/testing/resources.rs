@@ -1,10 +1,10 @@
 //! Helpers for testing resource types: hosts, replies, plan requests and an encrypting environment.
 
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{
-    ChangePhase, ChangeRef, MemberChangeKind, ObservedCluster, Rollout, Turn,
+    ChangePhase, ChangeRef, ClusterCondition, MemberChangeKind, ObservedCluster, Rollout, Turn,
 };
 use quorate_engine::resource::{
     Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource,
@@ -169,6 +169,19 @@ impl<'a> PlanCase<'a> {
         resource.plan(&PlanCase { turn: Some(&turn), ..self }.request())
     }
 
+    /// Returns a cluster that has yet to bootstrap for a new member, and a stopped one otherwise.
+    fn default_cluster(&self) -> Option<&'static ObservedCluster> {
+        static NEW: LazyLock<ObservedCluster> = LazyLock::new(ObservedCluster::default);
+        static STOPPED: LazyLock<ObservedCluster> = LazyLock::new(|| ObservedCluster {
+            condition: ClusterCondition::Down(Vec::new()),
+            ..ObservedCluster::default()
+        });
+        if crate::host::files::is_simulated(self.proposed) {
+            return None;
+        }
+        Some(if self.prior.is_some() { &STOPPED } else { &NEW })
+    }
+
     pub(crate) fn request(&self) -> PlanRequest<'a> {
         PlanRequest {
             renew: false,
@@ -182,7 +195,7 @@ impl<'a> PlanCase<'a> {
             lost: None,
             replaced: None,
             now: self.now,
-            cluster: self.service,
+            cluster: self.service.or_else(|| self.default_cluster()),
             member: self.service.and_then(|all| {
                 let is_named = |attrs: &Value| attrs.attr("name") == self.proposed.attr("name");
                 all.members.values().find(|member| member.attrs().is_some_and(is_named))

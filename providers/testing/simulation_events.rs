@@ -60,6 +60,15 @@ impl Simulation {
         self.inner().lies.insert(host.to_owned(), field);
     }
 
+    /// Promotes a learner, as `etcdctl member promote` does.
+    pub fn promote_by_hand(&self, name: &str) {
+        let mut inner = self.inner();
+        let members = inner.clusters.values_mut().flat_map(|etcd| &mut etcd.members);
+        for member in members.filter(|member| member.name == name) {
+            member.is_learner = false;
+        }
+    }
+
     /// Simulates `etcdctl member remove`, by name or ID. The process exits and its data remains.
     pub fn remove_by_hand(&self, name: &str) {
         let inner = &mut *self.inner();

@@ -26,6 +26,8 @@ use crate::text::{count, some_of};
 const REMOVAL_NEEDS_QUORUM: &str = "No member can be removed without quorum. If a majority is \
                                     permanently lost, see docs/disaster-recovery.md.";
 
+const FILES_ONLY: &str = "only files in local directories, where no etcd runs";
+
 /// A label and its lines. Views omit a field without lines.
 pub type Field = (&'static str, Vec<String>);
 
@@ -47,6 +49,9 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Option::is_none")]
     offline: Option<Offline>,
     recipients: RecipientChange,
+    /// True if no etcd runs for any member in the plan, so that there is no data to speak of.
+    #[serde(skip)]
+    is_files_only: bool,
 }
 
 fn control_planes_json<S: serde::Serializer>(
@@ -60,6 +65,9 @@ fn control_planes_json<S: serde::Serializer>(
 struct ClusterSummary {
     name: String,
     condition: String,
+    /// True on directory hosts, where there is no downtime to speak of.
+    #[serde(skip)]
+    is_files_only: bool,
     in_progress: Vec<String>,
     changes: Vec<Change>,
     order: Vec<Turn>,
@@ -74,7 +82,7 @@ impl Summary {
         // A former member on a lost host is no cluster that the plan could destroy.
         let members = members.filter(|addr| !addr.is_on_lost_host());
         let modules: BTreeSet<&ModuleInstance> =
-            members.chain(plan.conditions.keys()).map(|addr| &addr.module).collect();
+            members.chain(&plan.involved_members).map(|addr| &addr.module).collect();
         let warnings: BTreeSet<&str> = warnings.into_iter().collect();
         let mut held_back = held_back(&plan.unreached);
         held_back.extend(plan.exclusion.iter().flat_map(excluded));
@@ -98,6 +106,7 @@ impl Summary {
             forgotten_keys: SealedKeys::forgotten_by(plan),
             offline: plan.offline.as_ref().map(Offline::of),
             recipients: plan.recipients.clone().unwrap_or_default(),
+            is_files_only: plan.conditions.is_empty() && is_files_only(&plan.objects),
         }
     }
 
@@ -123,7 +132,7 @@ impl Summary {
             if !old_data.is_empty() {
                 losses.push("The old data is kept, but clients will not see it".to_owned());
             }
-            if losses.is_empty() {
+            if losses.is_empty() && !self.is_files_only {
                 losses.push("None".to_owned());
             }
             fields.push(("Kubernetes", kubernetes::lines(&self.kubernetes)));
@@ -166,11 +175,14 @@ impl ClusterSummary {
         // A plan that continues a rotation lists the step among its changes instead.
         let in_progress =
             if rotates_ca { Vec::new() } else { unfinished_rotations(&members, &objects) };
-        if probed.is_none() && changes.is_empty() && in_progress.is_empty() {
+        let is_involved = plan.involved_members.iter().any(|member| member.module == *module);
+        if !is_involved && changes.is_empty() && in_progress.is_empty() {
             return None;
         }
 
-        let (mut condition, is_down) = condition(&members, probed);
+        let is_files_only = is_files_only(members.iter().copied());
+        let (mut condition, is_down) =
+            if is_files_only { (FILES_ONLY.to_owned(), false) } else { condition(probed) };
         let is_running = matches!(probed, Some(ClusterCondition::Running(_)));
         if is_running && plan.offline.is_some() {
             condition.push_str(" (assumed)");
@@ -178,17 +190,16 @@ impl ClusterSummary {
         let changes_outside_rollout = |member: &&PlannedObject| {
             member.change.member_changes().is_empty() && !member.change.steps().is_empty()
         };
-        // A cluster on simulated hosts has no ID, and nothing to restart.
-        let is_real =
-            matches!(probed, Some(ClusterCondition::Running(cluster)) if !cluster.id.is_empty());
-        let downtime = if has_change(ChangeKind::Destroy) {
+        let downtime = if is_files_only {
+            None
+        } else if has_change(ChangeKind::Destroy) {
             Some("Permanent: all members stop".to_owned())
         } else if is_down {
             Some("The cluster may be unavailable until its members recover".to_owned())
         } else if rotates_ca && is_running && members.iter().all(changes_outside_rollout) {
             // An expired CA is replaced on all members together.
             Some("All members restart at once".to_owned())
-        } else if is_real && members.iter().any(|member| restarts_outside_rollout(member)) {
+        } else if is_running && members.iter().any(|member| restarts_outside_rollout(member)) {
             // An expired peer CA is replaced, or an interrupted replacement is resumed.
             Some("Members restart without waiting for quorum".to_owned())
         } else {
@@ -202,6 +213,7 @@ impl ClusterSummary {
         Some(ClusterSummary {
             name,
             condition,
+            is_files_only,
             in_progress,
             changes,
             order,
@@ -212,7 +224,7 @@ impl ClusterSummary {
 
     fn fields(&self) -> [Field; 5] {
         let mut downtime = Vec::new();
-        if !self.changes.is_empty() {
+        if !self.changes.is_empty() && !self.is_files_only {
             let line = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
             downtime.push(line.to_owned());
         }
@@ -224,6 +236,16 @@ impl ClusterSummary {
             ("Downtime", downtime),
         ]
     }
+}
+
+/// Returns true if there are members among `objects`, and all are on directory hosts.
+fn is_files_only<'p>(objects: impl IntoIterator<Item = &'p PlannedObject>) -> bool {
+    let members = objects.into_iter().filter(|object| is_member(&object.addr));
+    let transports: BTreeSet<Option<&str>> = members
+        .filter_map(PlannedObject::host)
+        .map(|host| host.attr("transport")?.as_str())
+        .collect();
+    transports == BTreeSet::from([Some("directory")])
 }
 
 fn lacks_quorum(condition: &ClusterCondition) -> bool {
@@ -304,13 +326,8 @@ fn is_in(object: &PlannedObject, module: &ModuleInstance) -> bool {
 }
 
 /// Describes a cluster at plan time, and returns true if it may not be serving its clients.
-fn condition(members: &[&PlannedObject], probed: Option<&ClusterCondition>) -> (String, bool) {
+fn condition(probed: Option<&ClusterCondition>) -> (String, bool) {
     use ClusterCondition::*;
-    let mut transports =
-        members.iter().filter_map(|member| member.host()?.attr("transport")?.as_str());
-    if transports.any(|transport| transport == "directory") {
-        return ("simulated in local directories, where no etcd runs".to_owned(), false);
-    }
     let problem = match probed {
         None => return ("not probed, because no member's host changes".to_owned(), false),
         Some(NotBootstrapped) => return ("does not exist yet".to_owned(), false),

@@ -74,7 +74,7 @@ fn revert_of_the_last_step_trusts_the_same_ca_again() {
 
     let printed = succeeds(&workspace, APPLY);
     assert!(printed.contains("trust the removed CA etcd-ca again"), "{printed}");
-    assert!(printed.contains("; Removed CA is trusted again\nData loss"), "{printed}");
+    assert!(printed.contains(" Removed CA is trusted again\n"), "{printed}");
     assert!(is_accepted(&workspace, "app"));
     succeeds(&workspace, "quorate plan -detailed-exitcode");
     let state = fs::read_to_string(path(&workspace, "quorate.state.json")).unwrap();

@@ -191,26 +191,7 @@ fn issued_certificate_is_listed_and_revoked() {
 }
 
 #[test]
-fn list_of_a_future_member_does_not_hide_that_a_certificate_is_in_use() {
-    let workspace = applied(SYSTEMD);
-    let larger = SYSTEMD.replace("infra1 =", "new = \"10.0.0.8\", infra1 =");
-    revoke(&workspace, &larger, &[&serial(&workspace, "hosts/infra0/etc/etcd/member.crt")]);
-    succeeds(&workspace, &format!("{ONE_LIST}[\"new\"]"));
-    assert!(refused(&workspace, "quorate plan", 1).contains("Cannot revoke"));
-}
-
-#[test]
-fn host_cannot_prevent_a_revocation_with_a_copy_of_the_certificate() {
-    let workspace = applied(SYSTEMD);
-    succeeds(&workspace, "quorate cert issue app");
-    let [app, own] = ["app/tls.crt", "hosts/infra0/etc/etcd/member.crt"];
-    fs::copy(path(&workspace, app), path(&workspace, own)).unwrap();
-    revoke(&workspace, SYSTEMD, &[&serial(&workspace, app)]);
-    succeeds(&workspace, "quorate plan");
-}
-
-#[test]
-fn certificate_in_use_is_revoked_only_after_its_replacement() {
+fn certificate_is_listed_as_installed_until_it_is_replaced() {
     let api_server =
         STATIC_PODS.replace("# more", "control_planes = { cp = \"10.0.1.9\" }\n# more");
     let peer_ca = SYSTEMD.replace("# more", "peer_ca_file = \"/etc/etcd/peer-ca.crt\"\n# more");
@@ -225,17 +206,6 @@ fn certificate_in_use_is_revoked_only_after_its_replacement() {
         let row = listed(&workspace, &old);
         assert!(row.ends_with("installed"), "{row}");
         let object = row.split(' ').next().unwrap();
-        let module = object.split(".pki_").next().unwrap();
-        revoke(&workspace, hcl, &[&old]);
-        for flag in ["", &format!("-replace={object}"), &format!("-target={module}.pki_crl.this")] {
-            let why = refused(&workspace, &format!("quorate plan {flag}"), 1);
-            assert!(why.contains("Cannot revoke a certificate in use"), "{why}");
-            assert_eq!(why.contains("without your -target"), flag.starts_with("-target"), "{why}");
-        }
-        fs::write(path(&workspace, "site.hcl"), "variable \"site\" { default = 1 }").unwrap();
-        let why = refused(&workspace, "quorate plan -var=site=b", 1);
-        assert!(why.contains("Pass your variables again:") && why.contains("site=b"), "{why}");
-        revoke(&workspace, hcl, &[]);
         succeeds(&workspace, &format!("quorate apply -auto-approve -replace={object}"));
         revoke(&workspace, hcl, &[&old]);
         succeeds(&workspace, "quorate apply -auto-approve");

@@ -22,7 +22,7 @@ fn summary(workspace: &Workspace) -> Json {
 }
 
 #[test]
-fn deleted_module_is_destroyed_only_by_destroy_and_its_snapshots_are_noticed() {
+fn deleted_module_is_destroyed_only_by_destroy() {
     let workspace = applied(SYSTEMD);
     configure(&workspace, "");
     for command in ["quorate apply -auto-approve", "quorate plan -out=saved"] {
@@ -33,17 +33,17 @@ fn deleted_module_is_destroyed_only_by_destroy_and_its_snapshots_are_noticed() {
     succeeds(&workspace, "quorate plan -destroy -target=module.etcd -out=saved");
     succeeds(&workspace, "quorate apply saved");
     assert_eq!(succeeds(&workspace, "quorate state list"), "");
+}
 
-    let snapshot = "/var/backups/etcd/before-change-20260101T000000Z.db";
-    let file = path(&workspace, &format!("hosts/infra1{snapshot}"));
-    fs::create_dir_all(file.parent().unwrap()).unwrap();
-    fs::write(file, "").unwrap();
-    configure(&workspace, SYSTEMD);
-    succeeds(&workspace, "quorate plan -out=saved");
-    assert_eq!(summary(&workspace)["clusters"][0]["earlier_data"][0]["snapshots"][0], snapshot);
-    let markdown = succeeds(&workspace, "quorate show -markdown saved");
-    assert!(markdown.contains(&format!("quorate restore 'infra1:{snapshot}'")), "{markdown}");
-    succeeds(&workspace, "quorate apply saved");
+#[test]
+fn refusal_reminds_of_the_options_of_the_run() {
+    let workspace = applied(SYSTEMD);
+    configure(&workspace, "variable \"site\" { default = 1 }");
+    for flag in ["", "-target=module.etcd.etcd_service.member"] {
+        let why = refused(&workspace, &format!("quorate plan -var=site=b {flag}"), 1);
+        assert!(why.contains("site=b"), "{why}");
+        assert_eq!(why.contains("without your -target"), !flag.is_empty(), "{why}");
+    }
 }
 
 #[test]

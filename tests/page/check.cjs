@@ -25,7 +25,7 @@ const check = (name, holds, detail = "") => {
   check("the script runs under the content security policy", await page.$eval(".tools", (e) => !e.hidden), errors.join(" "));
   check("every object is listed", (await page.$$("details.object")).length === 23);
   const summary = await page.$eval("header .summary", (e) => e.textContent);
-  check("the summary heads the page", /Create an etcd.*Data loss/s.test(summary), summary);
+  check("the summary heads the page", /no etcd runs.*Create an etcd/s.test(summary), summary);
 
   await page.focus("#fold");
   await page.keyboard.press("Tab");

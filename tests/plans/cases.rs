@@ -149,6 +149,27 @@ fn a_cluster_changes() {
 }
 
 #[test]
+fn summary_makes_no_claim_about_a_cluster_that_does_not_run() {
+    let dir = Directory::applied(CLUSTER);
+    let assert_no_claim = || {
+        let plan = dir.quorate(&["plan"]);
+        let (_, summary) = plan.split_once("── Summary").unwrap();
+        assert!(summary.contains("where no etcd runs") && summary.contains("Changes"), "{plan}");
+        for claim in ["Downtime", "Data loss", "Set aside", "Order", "quorum", "healthy"] {
+            assert!(!summary.contains(claim), "{claim}: {plan}");
+        }
+    };
+    dir.edit("main.hcl", "    infra1 = \"10.0.0.7\"\n    infra2 = \"10.0.0.8\"\n", "");
+    assert_no_claim();
+
+    dir.write("main.hcl", CLUSTER);
+    for host in ["hosts/infra1", "hosts/infra2"] {
+        fs::remove_dir_all(dir.path(host)).unwrap();
+    }
+    assert_no_claim();
+}
+
+#[test]
 fn files_change() {
     let dir = Directory::applied(FILES);
     let case = |name: &str, from: &str, to: &str, args: &[&str]| {

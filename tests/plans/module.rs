@@ -206,7 +206,7 @@ fn snapshot_settings_show_their_old_values_and_what_a_lower_limit_prunes() {
 
     dir.write("main.hcl", &with(9, 40, "cp - /old"));
     let raised = unwrapped(&dir, &["plan"]);
-    assert!(raised.contains("keep = 7 -> 9") && raised.contains("Data loss None"), "{raised}");
+    assert!(raised.contains("keep = 7 -> 9") && !raised.contains("Data loss"), "{raised}");
 }
 
 #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate::review::Summary;
 use quorate::view::progress::{Command, Progress, write_summary};
 use quorate::view::summary::write_fields;
-use quorate::view::{Page, ViewOptions, diagnostic, plan};
+use quorate::view::{Page, ViewOptions, diagnostic, markdown, plan};
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
 use quorate_engine::builtin;
 use quorate_engine::config::{MemoryFiles, load};
@@ -203,6 +203,23 @@ async fn members_restart_one_at_a_time() {
 }
 
 #[tokio::test]
+async fn membership_and_version_change() {
+    let cluster = SimulatedCluster::of(&[MEMBERS.as_slice(), &[("infra3", "10.0.0.9")]].concat());
+    let old = hcl("").replace("1.34.1", "1.33");
+    let made = cluster.run(&old, Goal::Converge, NOW, true).await;
+    assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()));
+    cluster.simulation.elect("infra0");
+    let last = r#", infra2 = "10.0.0.8""#;
+    for (name, hcl) in [
+        ("running-member-added", old.replace(last, &format!(r#"{last}, infra3 = "10.0.0.9""#))),
+        ("running-member-removed", old.replace(last, "")),
+        ("running-version", hcl("")),
+    ] {
+        golden(name, &cluster.plan(&hcl, Goal::Converge, NOW).await);
+    }
+}
+
+#[tokio::test]
 async fn plan_reports_host_problems() {
     let cluster = SimulatedCluster::running().await;
     let plan = async |name: &str| {
@@ -340,6 +357,13 @@ async fn new_cluster_beside_earlier_data_names_restore() {
     }
     let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
     golden("earlier-data", &plan[plan.find("── Summary").unwrap()..]);
+
+    let snapshot = "/var/backups/etcd/before-change-20251230T115900Z.db";
+    let plan = cluster.run(&hcl(""), Goal::Converge, NOW, false).await.planning.unwrap().plan;
+    let json = serde_json::to_value(Summary::of(&plan, [])).unwrap();
+    assert_eq!(json["clusters"][0]["earlier_data"][1]["snapshots"][1], snapshot);
+    let markdown = markdown::render(&plan, &Default::default(), &[], 60_000);
+    assert!(markdown.contains(&format!("quorate restore 'infra1:{snapshot}'")), "{markdown}");
 }
 
 #[tokio::test]

@@ -17,7 +17,7 @@ use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
 use crate::event::IgnoreEvents;
 use crate::inspect::check_restarts;
 use crate::lost_host::machine_id_of;
-use crate::observe::{ObserveContext, probe_members, query_clocks};
+use crate::observe::{ObserveContext, probe_again, query_clocks};
 use crate::observed::Observed;
 use crate::plan::{Plan, PlannedObject, Planning, Schedule, observed_clusters, refuse_actions};
 use crate::quorum::{ObservedMember, ProbeResult, change_since};
@@ -208,14 +208,8 @@ async fn check_assumptions(
     if assumed.is_empty() {
         return Ok(());
     }
-    let addrs = assumed.keys().cloned().collect();
     let inputs = run.inputs;
-    let probe = || async {
-        let (members, ..) =
-            probe_members(inputs, run.config_graph, state, options, &addrs, context, observed)
-                .await;
-        members
-    };
+    let probe = || probe_again(inputs, options, assumed.clone(), context, observed);
     let members = check_unchanged(assumed, probe).await.map_err(Rejection::Stale)?;
     // Data that has become unreadable is not a change of condition, but the table refuses it.
     let lost_hosts = state.decode_lost_hosts(&inputs.registry);

@@ -73,17 +73,8 @@ pub fn plan(
     options: &PlanOptions,
     diagnostics: &mut Diagnostics,
 ) -> Result<OfflinePlan, Reported> {
-    let mut observed = observe::objects(inputs, config_graph, state, options, diagnostics)?;
-    let earlier_diagnostics = diagnostics.clone();
-    let mut planning = make(inputs, config_graph, state, &observed, options, diagnostics)?;
-    if !planning.unprobed.is_empty() {
-        let touched = &planning.unprobed;
-        let members = observe::members(inputs, config_graph, state, options, touched, &observed);
-        observed.members = Some(members);
-        // Discard the first plan's diagnostics: the second plan reports them more accurately.
-        *diagnostics = earlier_diagnostics;
-        planning = make(inputs, config_graph, state, &observed, options, diagnostics)?;
-    }
+    let observed = observe::objects(inputs, config_graph, state, options, diagnostics)?;
+    let planning = make(inputs, config_graph, state, &observed, options, diagnostics)?;
     // A plan whose changes cannot be ordered is refused when it is saved or applied.
     if let Err(error) = schedule(&planning, config_graph, &inputs.config, state) {
         return Err(diagnostics.error(error));

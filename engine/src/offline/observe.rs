@@ -1,6 +1,6 @@
 //! Derives from the state what the queries of a plan would find.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::hosts::{MachinesInUse, configured_hosts};
 use crate::addr::InstanceAddr;
@@ -9,9 +9,7 @@ use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::Inputs;
 use crate::footprint::Footprint;
 use crate::lost_host::{Remains, ReturnedHost};
-use crate::observe::{
-    AffectedMembers, Lookup, Subject, Wave, Waves, affected_members, record_replies,
-};
+use crate::observe::{Lookup, Subject, Wave, Waves, probe_of, record_replies};
 use crate::observed::Observed;
 use crate::plan::{Desired, Goal, PlanOptions};
 use crate::quorum::{ObservedMember, group_into_clusters};
@@ -69,6 +67,7 @@ pub(super) fn objects(
     if options.goal == Goal::Converge {
         observed.returned = reused_lost_hosts(state, &observed, registry);
     }
+    observed.members = as_healthy(waves.members(&observed), inputs, options, &observed);
     Ok(observed)
 }
 
@@ -185,26 +184,21 @@ fn reused_lost_hosts(
     returned
 }
 
-/// Returns the members of the clusters that the `touched` objects belong to, all healthy.
-pub(super) fn members(
+/// Returns the members with the probe results of healthy clusters.
+fn as_healthy(
+    mut members: BTreeMap<InstanceAddr, ObservedMember>,
     inputs: &Inputs,
-    config_graph: &ConfigGraph,
-    state: &State,
     options: &PlanOptions,
-    touched: &BTreeSet<InstanceAddr>,
     observed: &Observed,
 ) -> BTreeMap<InstanceAddr, ObservedMember> {
-    let AffectedMembers { mut members, lookups, .. } =
-        affected_members(inputs, config_graph, state, options, touched, observed);
-    let clusters = group_into_clusters(&members, &|addr| inputs.registry.membership(addr));
-    for Lookup { addr, .. } in &lookups {
-        let Some(membership) = inputs.registry.membership(addr) else { continue };
-        let Some(cluster) = clusters.iter().find(|cluster| cluster.members.contains_key(addr))
-        else {
-            continue;
-        };
-        let Some(member) = members.get_mut(addr) else { continue };
-        member.probe = Some(membership.expected_probe(member, cluster));
+    for cluster in group_into_clusters(&members, &|addr| inputs.registry.membership(addr)) {
+        for addr in cluster.members.keys() {
+            let Some(membership) = inputs.registry.membership(addr) else { continue };
+            let Some(member) = members.get_mut(addr) else { continue };
+            if probe_of(inputs, options, observed, addr, member).is_some() {
+                member.probe = Some(membership.expected_probe(member, &cluster));
+            }
+        }
     }
     members
 }

@@ -393,7 +393,9 @@ pub struct Plan {
     pub outputs: BTreeMap<Text, OutputChange>,
     /// The ordered member changes of each running cluster that the plan affects.
     pub rollouts: Vec<Rollout>,
-    /// The condition of each cluster that was probed, by its first member.
+    /// The members of the clusters that the plan changes, waits for or warns about.
+    pub involved_members: BTreeSet<InstanceAddr>,
+    /// The condition of each cluster of which no member was skipped, by its first member.
     pub conditions: BTreeMap<InstanceAddr, ClusterCondition>,
     /// What earlier clusters have left on the hosts of the clusters that the plan bootstraps.
     pub earlier_data: Vec<EarlierData>,

@@ -9,6 +9,7 @@ mod deposed;
 mod destinations;
 mod destruction;
 mod existing_files;
+mod involvement;
 mod lost_hosts;
 mod machines;
 mod member_data;
@@ -56,6 +57,7 @@ use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
 use change::{ManagedChange, create_before_destroy};
 use destinations::OccupiedDestination;
+use involvement::Objection;
 use members::{ClustersByMember, Turns};
 use safety::Scope;
 
@@ -67,9 +69,6 @@ pub struct Planning {
     pub tables: Tables,
     /// The source of each object of the plan, in the same order.
     pub sources: Vec<Source>,
-    /// Members that the plan would change but whose cluster has not been probed. If there are any,
-    /// the caller must probe them and plan again.
-    pub unprobed: BTreeSet<InstanceAddr>,
     /// Index pairs of an old object and an object that it is in the way of, such as one to be
     /// created at its path. The old object is destroyed first.
     pub removed_before: Vec<(usize, usize)>,
@@ -101,9 +100,6 @@ pub struct Source {
 }
 
 /// Creates a plan. The same inputs always produce the same plan.
-///
-/// Until `observed` has probe results, a plan with `unprobed` members is not verified. It only
-/// tells the caller which members to probe before it calls this again.
 ///
 /// # Errors
 /// All errors are added to `diagnostics`.
@@ -238,6 +234,9 @@ struct Planner<'a> {
     observed: &'a Observed,
     clusters: ClustersByMember,
     turns: Turns,
+    /// The members whose plans depend on the condition of their peers.
+    dependent_on_peers: BTreeSet<InstanceAddr>,
+    objections: Vec<Objection>,
     options: &'a PlanOptions,
     targeting: &'a Targeting,
     /// Blocks whose new objects are created before the old ones are removed.
@@ -293,13 +292,15 @@ impl<'a> Planner<'a> {
             newly_lost: BTreeMap::new(),
             observed,
             clusters: observed_clusters(
-                observed.members.clone().unwrap_or_default(),
+                observed.members.clone(),
                 observed,
                 lost_hosts,
                 &inputs.registry,
                 options,
             ),
             turns: Turns::default(),
+            dependent_on_peers: BTreeSet::new(),
+            objections: Vec::new(),
             options,
             targeting,
             create_before_destroy: create_before_destroy(&inputs.config, config_graph, &references),
@@ -330,10 +331,16 @@ impl<'a> Planner<'a> {
         let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict);
         evaluator.errors_ignored = self.targeting.out_of_scope();
         if self.options.goal != Goal::Destroy {
-            if let Some(error) = self.check_peer_urls() {
-                return Err(diagnostics.error(error));
-            }
+            let earlier_diagnostics = diagnostics.clone();
             evaluator.run(self, diagnostics);
+            if let Some(duplicate) = self.check_peer_urls() {
+                // Two clusters were taken for one, so other errors about them would mislead.
+                if diagnostics.has_errors() {
+                    *diagnostics = earlier_diagnostics;
+                    return Err(diagnostics.error(duplicate.error));
+                }
+                self.objections.push(duplicate);
+            }
             self.explain_existing_files(diagnostics);
             diagnostics.reported()?;
         }
@@ -357,6 +364,8 @@ impl<'a> Planner<'a> {
         if self.options.goal == Goal::Converge {
             self.check_imports(&evaluator, diagnostics);
         }
+        self.plan.involved_members = self.involved_members();
+        self.raise_objections(diagnostics);
         diagnostics.reported()?;
         self.plan_rollouts(diagnostics);
         Ok(evaluator.tables)
@@ -372,12 +381,7 @@ impl<'a> Planner<'a> {
         recorded: &State,
         diagnostics: &mut Diagnostics,
     ) -> Result<Planning, Reported> {
-        // If members must be probed first, these checks run on the second plan.
-        let is_final = self.observed.members.is_some() || self.unprobed().is_empty();
-        if is_final {
-            self.refuse_unprobed(diagnostics);
-            self.check_clocks(diagnostics);
-        }
+        self.check_clocks(diagnostics);
         self.order_after_deposed();
         self.order_after_moved();
         self.create_relocated_first();
@@ -389,7 +393,6 @@ impl<'a> Planner<'a> {
         // Those checks come first, because they name the member whose files are in the way.
         self.refuse_occupied_destinations(diagnostics);
         diagnostics.reported()?;
-        let unprobed = self.unprobed();
         let (clusters, assumed) = self.affected_clusters();
         let member_actions = self.member_actions();
         let Planner { plan, sources, removed_before, inputs, config_graph, state, .. } = self;
@@ -398,27 +401,24 @@ impl<'a> Planner<'a> {
             plan,
             tables,
             sources,
-            unprobed,
             removed_before,
             clusters,
             assumed,
             member_actions,
             lost_hosts,
         };
-        if is_final {
-            let scope = Scope {
-                inputs,
-                config_graph,
-                recorded,
-                state,
-                visited: &self.visited,
-                targeting: self.targeting,
-            };
-            let (findings, safeguards) = scope.verify(&planning, &self.clusters);
-            planning.plan.safeguards = safeguards;
-            for finding in findings {
-                diagnostics.push(finding);
-            }
+        let scope = Scope {
+            inputs,
+            config_graph,
+            recorded,
+            state,
+            visited: &self.visited,
+            targeting: self.targeting,
+        };
+        let (findings, safeguards) = scope.verify(&planning, &self.clusters);
+        planning.plan.safeguards = safeguards;
+        for finding in findings {
+            diagnostics.push(finding);
         }
         // The objects of removed modules keep running, so they are added only after the verifier
         // has seen them as unchanged.
@@ -464,17 +464,13 @@ impl<'a> Planner<'a> {
         for (addr, cluster) in &self.clusters {
             // `clusters` has each cluster once for each of its members.
             let is_first_member = cluster.members.keys().next() == Some(addr);
-            if is_first_member {
+            let is_skipped = |member| self.observed.skipped_members.contains(member);
+            if is_first_member && !cluster.members.keys().any(is_skipped) {
                 plan.conditions.insert(addr.clone(), cluster.condition.clone());
             }
         }
-        // New members of a running cluster copy its data, so they do not start empty.
         plan.control_planes.clone_from(&self.observed.control_planes);
-        for found in &self.observed.earlier_data {
-            if self.clusters.get(&found.member).is_some_and(|cluster| cluster.is_new()) {
-                plan.earlier_data.push(found.clone());
-            }
-        }
+        plan.earlier_data.clone_from(&self.observed.earlier_data);
     }
 
     fn push(&mut self, object: PlannedObject, source: Source) {

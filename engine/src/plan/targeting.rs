@@ -150,11 +150,6 @@ impl Targeting {
         self.is_partial.then(|| self.out_of_scope.clone())
     }
 
-    /// Returns true if a host is excluded on the command line and must not be queried.
-    pub fn excludes(&self, host: &Host) -> bool {
-        self.excluded.contains(host)
-    }
-
     /// Returns the hosts that are excluded on the command line.
     pub(crate) fn excluded_hosts(&self) -> &BTreeSet<Host> {
         &self.excluded

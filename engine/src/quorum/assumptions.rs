@@ -50,7 +50,6 @@ impl ProbeResult {
             ProbeResult::Unmounted(_) => "missing its data mount",
             ProbeResult::WaitingForPeers => "waiting for the cluster to bootstrap",
             ProbeResult::Down(_) => "down",
-            ProbeResult::Simulated => "simulated",
             ProbeResult::QueryFailed { has_leader: true, .. } => "voting but failing queries",
             ProbeResult::QueryFailed { .. } => "running but failing queries",
             ProbeResult::Responding(MemberView { leader: None, .. }) => "running without a leader",

@@ -31,10 +31,10 @@ pub use observed_cluster::{
     ObservedMember, ProbeResult, ViewedMember,
 };
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
-pub(crate) use topology::block_of;
 pub use topology::{
     ListEntry, MemberIdentity, MembershipOf, group_into_clusters, host_address, match_members,
 };
+pub(crate) use topology::{block_of, with_peers};
 
 /// Returns how many of this many voting members must be up for quorum.
 pub fn majority(voters: usize) -> usize {
@@ -44,7 +44,7 @@ pub fn majority(voters: usize) -> usize {
 /// A running cluster, as reported by its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// The cluster ID. Empty for simulated hosts, whose members have no API.
+    /// The cluster ID.
     pub id: ClusterId,
     /// All members, including learners.
     pub members: Vec<Member>,
@@ -53,7 +53,7 @@ pub struct Cluster {
 /// A member of a running cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Member {
-    /// The member ID. Empty if the members have no API.
+    /// The member ID. Empty for a member that a rollout has yet to add.
     pub id: MemberId,
     /// The member's name, or its ID if it has neither a name nor a matching object.
     pub name: Text,
@@ -169,9 +169,6 @@ pub enum UnsafeChange {
         /// The members that are down.
         down: Vec<Text>,
     },
-    /// The hosts are simulated, so there is no API for membership changes.
-    #[error("the other members are on simulated hosts, which do not support membership changes")]
-    NoApi,
     /// The cluster would have no members left.
     #[error("{member} is the last member")]
     LastMember {
@@ -203,8 +200,7 @@ impl UnsafeChange {
             UnsafeChange::NoQuorum { down, .. }
             | UnsafeChange::QuorumLost { down, .. }
             | UnsafeChange::OthersDown { down, .. } => down,
-            UnsafeChange::NoApi
-            | UnsafeChange::LastMember { .. }
+            UnsafeChange::LastMember { .. }
             | UnsafeChange::NotListed { .. }
             | UnsafeChange::AmbiguousName { .. } => &[],
         }
@@ -237,10 +233,6 @@ impl UnsafeChange {
             UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. } => {
                 "First bring the members that are down back online; starting a member is always \
                  allowed. If a member's host is permanently lost, remove it from the configuration."
-            }
-            UnsafeChange::NoApi => {
-                "Keep the member in the configuration while its data directory contains `member`, \
-                 or configure the real hosts that the members run on."
             }
             UnsafeChange::LastMember { .. } => {
                 "Add the replacement member first, and remove this one in a later plan."
@@ -337,16 +329,7 @@ impl Cluster {
         Ok(())
     }
 
-    fn require_membership_api(&self) -> Result<(), UnsafeChange> {
-        let is_on_simulated_hosts = self.id.is_empty();
-        if is_on_simulated_hosts {
-            return Err(UnsafeChange::NoApi);
-        }
-        Ok(())
-    }
-
     fn after_join(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
-        self.require_membership_api()?;
         // etcd adds no member while a voter is down.
         if !self.other_voters_are_up(&change.member) {
             return Err(UnsafeChange::OthersDown {
@@ -378,7 +361,6 @@ impl Cluster {
     }
 
     fn after_leave(&self, change: &MemberChange) -> Result<Cluster, UnsafeChange> {
-        self.require_membership_api()?;
         let name = &change.member;
         let mut remaining = self.clone();
         remaining.members.retain(|member| member.name != *name);

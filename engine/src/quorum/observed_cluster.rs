@@ -39,14 +39,15 @@ pub trait Membership: Send + Sync {
 
     /// Returns the probe result of a member whose cluster is healthy and as the state records it.
     /// `cluster` has all its member objects. An [offline plan](crate::offline) uses it in place of
-    /// a probe.
+    /// a probe. By default, no member is assumed to respond.
     fn expected_probe(&self, member: &ObservedMember, _cluster: &ObservedCluster) -> ProbeResult {
-        if member.existing.is_some() { ProbeResult::Simulated } else { ProbeResult::NoData }
+        if member.existing.is_some() { ProbeResult::Down(None) } else { ProbeResult::NoData }
     }
 
-    /// Returns true if the member is a real process, whose health can be checked.
+    /// Returns true if the object is a real process. One that only stands for files belongs to no
+    /// cluster.
     fn has_api(&self, _attrs: &Value) -> bool {
-        false
+        true
     }
 
     /// Returns true if an operation on the member's host changes something that the member needs,
@@ -140,8 +141,6 @@ pub enum ProbeResult {
     WaitingForPeers,
     /// The member has data but does not respond. Has the IDs in that data, if they are known.
     Down(Option<MemberIds>),
-    /// The member has data on a simulated host and is assumed to be running.
-    Simulated,
     /// The member is running, but the member list query was rejected or timed out.
     QueryFailed {
         /// Why the query failed.
@@ -406,9 +405,6 @@ impl ClusterCondition {
         if let Some(list) = best_member_list(&responses) {
             return from_member_list(list, reports, &responses);
         }
-        if let Some(cluster) = simulated_cluster(reports) {
-            return ClusterCondition::Running(cluster);
-        }
         without_member_list(reports)
     }
 }
@@ -419,7 +415,7 @@ fn response(report: &MemberReport) -> Option<Response<'_>> {
 }
 
 /// Derives the condition of a cluster in which no member returned a member list. The caller has
-/// already returned if any query failed or any member is simulated.
+/// already returned if any query failed.
 fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
     let mut down = Vec::new();
     let mut unreachable = Vec::new();
@@ -432,9 +428,7 @@ fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
             // Only a learner responds without a member list.
             Some(ProbeResult::Responding(_)) => down.push(name),
             Some(ProbeResult::WaitingForPeers) => waiting.push(name),
-            Some(
-                ProbeResult::NoData | ProbeResult::Simulated | ProbeResult::QueryFailed { .. },
-            ) => {}
+            Some(ProbeResult::NoData | ProbeResult::QueryFailed { .. }) => {}
         }
     }
     // The last two conditions allow members to be recreated, so they need proof from every host:
@@ -639,28 +633,4 @@ fn member_name(
     let object_name = &report?.identity.name;
     let is_taken = list.members.iter().any(|other| other.name == *object_name);
     if is_taken { None } else { Some(object_name.clone()) }
-}
-
-/// Returns the cluster on simulated hosts, if any has data. Every such member counts as healthy.
-fn simulated_cluster(reports: &[MemberReport]) -> Option<Cluster> {
-    let mut members = Vec::new();
-    for MemberReport { identity, probe } in reports {
-        if *probe != Some(ProbeResult::Simulated) {
-            continue;
-        }
-        let peer_url = identity.existing_url.as_ref().or(identity.configured_url.as_ref());
-        members.push(Member {
-            name: identity.name.clone(),
-            peer_url: peer_url.cloned().unwrap_or_default(),
-            is_voter: true,
-            is_responding: true,
-            is_healthy: true,
-            has_leader: true,
-            ..Member::default()
-        });
-    }
-    if members.is_empty() {
-        return None;
-    }
-    Some(Cluster { id: "".into(), members })
 }

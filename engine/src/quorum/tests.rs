@@ -239,10 +239,6 @@ fn derives_cluster_condition_from_probe_results() {
         condition(&[("a", view("a", "b", "a b")), ("b", other)]),
         ClusterCondition::SplitBrain(_)
     ));
-    let dirs = [("a", Some(ProbeResult::Simulated)), ("b", no_data)];
-    assert!(
-        matches!(condition(&dirs), ClusterCondition::Running(cluster) if cluster.id.is_empty())
-    );
 }
 
 /// A membership whose objects have two attributes: their own name and the names of all members.
@@ -477,18 +473,6 @@ fn changed_member_is_predicted_to_be_up() {
     }
     let moved = cluster("a*").after(&MemberChange::new(Restart, "a", "new")).unwrap();
     assert_eq!(&*moved.members[0].peer_url, "new");
-}
-
-#[test]
-fn simulated_members_are_healthy_but_cannot_join_or_leave() {
-    let ClusterCondition::Running(simulated) = condition(&[("a", Some(ProbeResult::Simulated))])
-    else {
-        panic!("expected a running cluster")
-    };
-    let healthy = Member { peer_url: "a".into(), ..cluster("a").members.remove(0) };
-    assert_eq!(simulated.members, [healthy]);
-    assert_eq!(simulated.after(&step(Join, "b")), Err(UnsafeChange::NoApi));
-    assert_eq!(simulated.after(&step(Leave, "a")), Err(UnsafeChange::NoApi));
 }
 
 #[test]

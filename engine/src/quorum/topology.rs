@@ -191,6 +191,24 @@ pub(crate) fn block_of(addr: &InstanceAddr) -> (&ModuleInstance, &Text) {
     (&addr.module, &addr.block.name)
 }
 
+/// Returns all members of the clusters that share a block with one of `members`.
+///
+/// The members of a block may share no peer URL if all were replaced and the old ones have not left
+/// yet. Only their member lists show whether they form one cluster.
+pub(crate) fn with_peers<'c>(
+    members: &BTreeSet<InstanceAddr>,
+    clusters: impl IntoIterator<Item = &'c ObservedCluster>,
+) -> BTreeSet<InstanceAddr> {
+    let blocks: BTreeSet<_> = members.iter().map(block_of).collect();
+    let mut peers = BTreeSet::new();
+    for cluster in clusters {
+        if cluster.members.keys().any(|addr| blocks.contains(&block_of(addr))) {
+            peers.extend(cluster.members.keys().cloned());
+        }
+    }
+    peers
+}
+
 /// Objects that are known to belong to one cluster.
 #[derive(Default)]
 struct Group<'p> {

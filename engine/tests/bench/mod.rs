@@ -220,8 +220,10 @@ impl Resource for Toy {
         };
         let mut planned =
             Planned::new(after.clone(), vec![Step::on(&host, write), Step::on(&host, wait)]);
-        let known =
-            request.cluster.and_then(|service| service.running()).zip(self.member_key(&after));
+        if !self.has_api(&after) {
+            return Ok(planned);
+        }
+        let known = request.cluster_of_member()?.running().zip(self.member_key(&after));
         let next = known.map(|(cluster, key)| {
             let kind = match cluster.find(&key.name) {
                 // A listed member that does not exist yet only needs to be started.
@@ -266,6 +268,10 @@ impl Resource for Toy {
 impl Membership for Toy {
     fn executable(&self) -> &'static str {
         "test"
+    }
+
+    fn has_api(&self, attrs: &Value) -> bool {
+        attrs.attr("service").is_some_and(|service| !service.is_null())
     }
 
     fn member_key(&self, attrs: &Value) -> Option<MemberKey> {

@@ -161,7 +161,7 @@ impl Hosts {
     /// Starts a script on a host, and returns the local process that stands for it.
     ///
     /// # Errors
-    /// Fails if the host is unreachable or simulated.
+    /// Fails if the host is unreachable or only a directory.
     pub async fn spawn(
         &self,
         host: &Host,

@@ -15,7 +15,7 @@ const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const LOCAL_ETCD: &str = "--etcd-servers=https://127.0.0.1:2379\n";
 
 /// Returns a configuration with these members, and control planes on the first hosts of `ALL`.
-fn hcl(members: &[(&str, &str)], control_planes: usize) -> String {
+pub(crate) fn hcl(members: &[(&str, &str)], control_planes: usize) -> String {
     let map = |hosts: &[(&str, &str)]| {
         hosts.iter().map(|(name, at)| format!("{name} = {at:?}, ")).collect::<String>()
     };
@@ -46,7 +46,7 @@ fn hcl(members: &[(&str, &str)], control_planes: usize) -> String {
 }
 
 /// Creates two control planes with stacked members, each used by the local API server.
-async fn stacked() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
+pub(crate) async fn stacked() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
     let (fakes, simulation) = simulated();
     let hosts = ALL.map(|(name, _)| healthy_host(&fakes, name)).to_vec();
     for host in &hosts[..2] {

@@ -5,6 +5,7 @@ use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fakes, HostFault};
 
 use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
+use crate::members::{self, ALL, running_services, with_systemd};
 use crate::{Bench, file};
 
 fn hcl(host: &str, path: &str, content: &str) -> String {
@@ -133,14 +134,15 @@ async fn file_moves_to_another_name_of_itself_only_by_way_of_a_third_path() {
     assert!(bench.read("infra0/etc/link/ca.crt").contains("BEGIN CERTIFICATE"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn certificate_moves_only_with_its_key() {
-    let bench = Bench::new();
-    bench.apply(&services_with(&bench, "")).await;
+    let (bench, ..) = running_services(3).await;
+    let services = |inputs: &str| with_systemd(&members::hcl(&ALL[..3], inputs));
     let paths = ["cert_file = \"/etc/etcd/new.crt\"", "key_file = \"/etc/etcd/new.key\""];
     for path in paths {
-        let error = refusal_of(&bench, path).await;
+        let error =
+            bench.attempt(&services(path), PlanOptions::default(), false).await.err().unwrap();
         assert!(error.contains("gets a new key when it moves"), "{error}");
     }
-    bench.apply(&services_with(&bench, &paths.join("\n"))).await;
+    bench.apply(&services(&paths.join("\n"))).await;
 }

@@ -71,3 +71,15 @@ async fn first_pods_stop_quickly_and_restart_one_after_another() {
     }
     assert_eq!(has_grace_period, [true, false, false]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn saved_plan_that_names_earlier_data_can_be_applied() {
+    let (fakes, _) = simulated();
+    healthy_host(&fakes, "infra0").put("/var/backups/etcd/etcd-20251228T020000Z.db", 0o600, b"");
+    let bench = Bench::with(Hosts::with_fakes(fakes));
+    let pending = bench.make_plan(&hcl(&ALL[..1], ""), &PlanOptions::default()).await.unwrap();
+    let saved = bench.save_plan(pending);
+    assert!(String::from_utf8_lossy(&saved).contains("etcd-20251228T020000Z.db"));
+    let (_, outcome) = bench.apply_plan(bench.load_plan(&saved).unwrap()).await.unwrap();
+    assert!(outcome.is_complete(), "{outcome:?}");
+}

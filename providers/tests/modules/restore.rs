@@ -83,7 +83,7 @@ async fn cluster_that_spans_several_blocks_is_selected_as_a_whole() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn simulated_hosts_can_neither_restore_nor_add_a_member() {
+async fn directory_hosts_cannot_be_restored() {
     let bench = Bench::new();
     let hcl = |members: &str| {
         format!(
@@ -96,11 +96,6 @@ async fn simulated_hosts_can_neither_restore_nor_add_a_member() {
     bench.apply(&one).await;
     let refused = bench.restore(&one).await.unwrap_err();
     assert!(refused.contains("No member can be restored"), "{refused}");
-    let wal = bench.dir.path().join("hosts/a/var/lib/etcd/member/wal");
-    std::fs::create_dir_all(wal).unwrap();
-    let two = hcl(r#"a = "10.0.0.6", b = "10.0.0.7""#);
-    let refused = bench.attempt(&two, PlanOptions::default(), false).await.err().unwrap();
-    assert!(refused.contains("Cannot add a member on simulated hosts"), "{refused}");
 }
 
 /// One of two members is permanently lost, and was removed from the configuration.

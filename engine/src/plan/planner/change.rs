@@ -244,6 +244,7 @@ impl Planner<'_> {
         };
         let planned = request.plan(resource, configured, Some(&prior), addr)?;
         self.note_held_back(addr, &planned);
+        self.note_involvement(addr, configured, &planned);
         let differs = |attr: &Attr| prior.attr(attr.name) != planned.after.attr(attr.name);
         let mut because = replacing(resource.schema(), differs);
         if let Some(reason) = &planned.replace {

@@ -22,7 +22,7 @@ pub struct MemberAction {
 }
 
 impl Planner<'_> {
-    /// Returns the actions that the plan takes on the members that were probed.
+    /// Returns the actions that the plan takes on members.
     pub(super) fn member_actions(&self) -> Vec<MemberAction> {
         let mut actions = Vec::new();
         for object in &self.plan.objects {

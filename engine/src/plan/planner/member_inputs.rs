@@ -167,25 +167,6 @@ impl Planner<'_> {
         readers
     }
 
-    /// Returns the members in the state whose hosts the plan changes in any way.
-    pub(super) fn members_on_changed_hosts(&self) -> BTreeSet<InstanceAddr> {
-        let registry = &self.inputs.registry;
-        let changed_hosts = self.plan.changed_hosts();
-        let mut members = BTreeSet::new();
-        if changed_hosts.is_empty() {
-            return members;
-        }
-        for (addr, stored) in &self.state.objects {
-            let Some(membership) = registry.membership(addr) else { continue };
-            let Some(attrs) = stored.value(addr, registry) else { continue };
-            let Some(host) = host_of(&attrs) else { continue };
-            if membership.has_api(&attrs) && changed_hosts.contains(&host) {
-                members.insert(addr.clone());
-            }
-        }
-        members
-    }
-
     /// Returns the clusters that have a member on a changed host, and their members' probe results.
     /// A cluster with a split brain is included too, so that its health check fails the apply.
     ///
@@ -202,7 +183,8 @@ impl Planner<'_> {
         };
         let mut clusters = Vec::new();
         let mut members = BTreeMap::new();
-        for (addr, member) in self.observed.members.iter().flatten() {
+        for addr in &self.plan.involved_members {
+            let Some(member) = self.observed.members.get(addr) else { continue };
             let Some(cluster) = self.clusters.get(addr) else { continue };
             let is_split = matches!(cluster.condition, ClusterCondition::SplitBrain(_));
             if !is_split && !cluster.members.values().any(is_on_changed_host) {

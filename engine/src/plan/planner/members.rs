@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rustc_hash::FxHashMap as HashMap;
 
+use super::involvement::Objection;
 use super::returned_hosts::follows_former_member;
 use super::{Planner, Reader, refuse_actions};
 use crate::addr::{InstanceAddr, shell_quoted};
@@ -20,7 +21,7 @@ use crate::quorum::{
 use crate::resource::{Registry, Resource};
 use crate::value::Text;
 
-/// The cluster of each probed member.
+/// The cluster of each member.
 pub(crate) type ClustersByMember = HashMap<InstanceAddr, Arc<ObservedCluster>>;
 
 /// The member changes in one cluster.
@@ -33,7 +34,7 @@ struct ClusterChanges {
 /// Each member's place in its rollout, by change phase. Known once the rollouts are ordered.
 pub(super) type Turns = HashMap<(InstanceAddr, ChangePhase), Arc<Turn>>;
 
-/// Groups the probed members into clusters.
+/// Groups the members into clusters.
 ///
 /// A new member on a lost host that has returned is probed where the former member's data still is.
 /// The plan sets that data aside first, so the new member counts as having none.
@@ -139,68 +140,12 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the members that must be probed before the plan is final: those that it changes or
-    /// waits for, those that have warnings, and those on a host that it changes in any way. A
-    /// change of another object on the host, such as a certificate, can also take a member down.
-    pub(super) fn unprobed(&self) -> BTreeSet<InstanceAddr> {
-        let registry = &self.inputs.registry;
-        let is_member = |addr: &InstanceAddr| registry.membership(addr).is_some();
-        let waits_for_members = |addr: &InstanceAddr| {
-            registry.find_resource(&addr.block.kind).is_some_and(|kind| kind.waits_for_members())
-        };
-        let with_remarks: BTreeSet<&InstanceAddr> =
-            self.observed.remarks.iter().map(|(about, _)| about).collect();
-        let mut to_probe = self.members_on_changed_hosts();
-        for (object, source) in self.plan.objects.iter().zip(&self.sources) {
-            let addr = &object.addr;
-            let has_steps = !object.change.steps().is_empty();
-            // A member on a lost host has no steps until its cluster is probed.
-            let is_deleted = matches!(object.change, Change::Delete { .. });
-            let is_affected = has_steps || is_deleted || with_remarks.contains(addr);
-            if !is_affected {
-                continue;
-            }
-            if is_member(addr) {
-                to_probe.insert(addr.clone());
-            } else if waits_for_members(addr) {
-                let members = self.state.objects.keys().filter(|addr| is_member(addr));
-                let awaited = members.filter(|member| source.depends_on.contains(&member.config()));
-                to_probe.extend(awaited.cloned());
-            }
-        }
-        to_probe.retain(|addr| !self.clusters.contains_key(addr));
-        to_probe
-    }
-
-    /// Refuses to change a member that was not probed. Such a member was planned as if no cluster
-    /// existed, and would bootstrap a second cluster.
-    pub(super) fn refuse_unprobed(&self, diagnostics: &mut Diagnostics) {
-        let is_missed = |object: &&PlannedObject| {
-            self.inputs.registry.membership(&object.addr).is_some()
-                && !self.clusters.contains_key(&object.addr)
-                && !object.change.steps().is_empty()
-        };
-        let Some(PlannedObject { addr, .. }) = self.plan.objects.iter().find(is_missed) else {
-            return;
-        };
-        let detail = format!(
-            "{addr} depends on other changes in this plan, so its cluster could not be queried \
-             about it. Nothing was changed."
-        );
-        let refused =
-            Diagnostic::error("Member not known until apply", detail).about(addr.to_string());
-        diagnostics.push(refused.help("Apply its dependencies first, using -target."));
-    }
-
     /// Refuses modules whose members share a peer URL, which would be taken for one cluster.
-    pub(super) fn check_peer_urls(&self) -> Option<Diagnostic> {
+    pub(super) fn check_peer_urls(&self) -> Option<Objection> {
         let mut owners = BTreeMap::new();
-        for (addr, member) in self.observed.members.iter().flatten() {
+        for (addr, member) in &self.observed.members {
             let Some(membership) = self.inputs.registry.membership(addr) else { continue };
             let Some(configured) = &member.configured else { continue };
-            if !membership.has_api(configured) {
-                continue;
-            }
             let Some(key) = membership.member_key(configured) else { continue };
             let url = key.peer_url;
             let Some(other) = owners.insert(url.clone(), addr) else { continue };
@@ -208,7 +153,8 @@ impl Planner<'_> {
                 let detail = format!("{other} and {addr} both have {url}. Nothing was changed.");
                 let help = "Correct the address. If these are separate networks, give each cluster \
                             its own directory and state.";
-                return Some(Diagnostic::error("Duplicate peer URL", detail).help(help));
+                let error = Diagnostic::error("Duplicate peer URL", detail).help(help);
+                return Some(Objection { member: addr.clone(), error });
             }
         }
         None
@@ -250,7 +196,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns each probed cluster that has a member in the plan, even if no member changes.
+    /// Returns each cluster that has a member in the plan, even if no member changes.
     fn changes_by_cluster(&self) -> Vec<ClusterChanges> {
         let mut by_cluster: Vec<ClusterChanges> = Vec::new();
         for (index, object) in self.plan.objects.iter().enumerate() {

@@ -110,8 +110,7 @@ impl Planner<'_> {
         let steps = self.removal(addr, &**resource, &request, &[])?;
         let leaves_files_behind =
             steps.is_empty() && self.stays_on_host(addr) && !resource.destroy(&request).is_empty();
-        // A member on a lost host has no steps until its cluster is probed, but must still be
-        // removed from the member list.
+        // A member on a lost host may have no steps, but it does not go on without Quorate.
         let is_member = resource.membership().is_some();
         let change = if leaves_files_behind && !is_member {
             Change::Forget { before }

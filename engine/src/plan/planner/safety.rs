@@ -16,8 +16,7 @@ use crate::plan::{
     Change, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, Targeting,
     schedule,
 };
-use crate::quorum::{ObservedCluster, ObservedMember, ProbeResult, group_into_clusters};
-use crate::resource::Registry;
+use crate::quorum::{ObservedCluster, ProbeResult};
 use crate::state::State;
 use crate::value::Value;
 use crate::world::Host;
@@ -91,7 +90,7 @@ impl Scope<'_> {
             let Some(later) = nodes.get(&later) else { return false };
             graph.depends_on(*later, *earlier)
         };
-        let clusters = all_clusters(&objects, clusters, state, registry);
+        let clusters = distinct(clusters);
         let is_lost = &|host: &Host| targeting.is_lost(host);
         let plan =
             ScheduledPlan { objects, clusters, precedes: &precedes, is_lost, now: inputs.now };
@@ -122,31 +121,11 @@ fn unfinished_member<'c>(clusters: &'c ClustersByMember, addr: &InstanceAddr) ->
     if is_up { member.recorded.as_ref() } else { None }
 }
 
-/// Returns the probed clusters, and those that the remaining member objects form. The verifier
-/// checks the plan cluster by cluster, so without the latter it would not see unprobed members.
-fn all_clusters(
-    objects: &[ScheduledObject<'_>],
-    probed: &ClustersByMember,
-    state: &State,
-    registry: &Registry,
-) -> Vec<Arc<ObservedCluster>> {
-    let mut unprobed = BTreeMap::new();
-    for object in objects.iter().filter(|object| registry.membership(object.addr).is_some()) {
-        if probed.contains_key(object.addr) {
-            continue;
-        }
-        let member = ObservedMember {
-            existing: object.before.cloned(),
-            configured: object.after.cloned(),
-            ..state.recorded_member(object.addr)
-        };
-        unprobed.insert(object.addr.clone(), member);
-    }
-    let unprobed = group_into_clusters(&unprobed, &|addr| registry.membership(addr));
-    // `probed` has each cluster once for each of its members, in no particular order.
+/// Returns each cluster once, in the order of their first members.
+fn distinct(clusters: &ClustersByMember) -> Vec<Arc<ObservedCluster>> {
     let by_first_member: BTreeMap<_, _> =
-        probed.values().map(|cluster| (cluster.members.keys().next(), cluster)).collect();
-    by_first_member.into_values().cloned().chain(unprobed.into_iter().map(Arc::new)).collect()
+        clusters.values().map(|cluster| (cluster.members.keys().next(), cluster)).collect();
+    by_first_member.into_values().cloned().collect()
 }
 
 impl<'a> ScheduledObject<'a> {

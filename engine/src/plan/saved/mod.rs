@@ -286,7 +286,9 @@ impl Saved {
         let clients = part(&self.plan["clients"], "clients").unwrap_or_default();
         // The findings are not among the saved observations.
         let failures = part(&self.plan["failures"], "failures").unwrap_or_default();
-        let plan = Plan { clients, failures, ..plan.clone() };
+        let involved_members =
+            part(&self.plan["involved_members"], "involved_members").unwrap_or_default();
+        let plan = Plan { clients, failures, involved_members, ..plan.clone() };
         let recomputed =
             with_secrets(&mut secrets, || serde_json::to_value(&plan)).unwrap_or_default();
         if recomputed == self.plan {

@@ -40,7 +40,7 @@ pub(super) struct Guarded {
 }
 
 impl MemberPlan<'_> {
-    /// Creates and starts an initial member on a real host.
+    /// Creates and starts an initial member.
     ///
     /// Its flags are written twice: first with `--initial-cluster-state=new` and the cluster token,
     /// and then without them, so that it cannot form a new cluster if it loses its data.
@@ -81,7 +81,7 @@ impl MemberPlan<'_> {
 
     /// Restarts a static pod with its guard, once it has joined and before it is promoted.
     pub(super) fn guard_joined_pod(&mut self, planned: &mut Planned) -> Result<(), Refusal> {
-        if matches!(self.runner.kind(), RunnerKind::Systemd) || files::is_simulated(self.wanted) {
+        if matches!(self.runner.kind(), RunnerKind::Systemd) {
             return Ok(());
         }
         planned.steps.push(self.probe(None)?.until_responding());
@@ -107,29 +107,31 @@ impl MemberPlan<'_> {
 
     /// Adds the bootstrap guard to a member that was adopted, or whose bootstrap was interrupted.
     pub(super) fn with_pod_guard(&self, mut member: EtcdMember, prior: &Prior<'_>) -> EtcdMember {
-        if files::is_simulated(self.wanted) {
-            return member;
-        }
         let flags = self.runner.known_flags(prior.object).unwrap_or_default();
         let needs_guard = match self.runner.kind() {
             // The guard needs a restart, so it is deferred until all members serve. A member whose
             // manifest is missing has to start anyway.
-            RunnerKind::Kubelet => self.all_members_may_serve() || flags.is_empty(),
+            RunnerKind::Kubelet => self.all_members_serve() || flags.is_empty(),
             // A finished bootstrap has removed the token, unless the operator configured it.
             RunnerKind::Systemd => {
                 flags.contains_key(TOKEN_FLAG) && !self.inputs.extra_args.contains_key(TOKEN_FLAG)
             }
         };
-        if needs_guard || self.is_new_cluster() {
+        if needs_guard || self.cluster.is_new() {
             member.guard();
         }
         member
     }
 
-    /// Returns true if all members serve clients, or if the cluster has not been queried yet.
-    fn all_members_may_serve(&self) -> bool {
-        let Some(observed) = self.request.cluster else { return true };
-        observed.running().is_some_and(|running| running.members.iter().all(Member::is_serving))
+    /// Returns true for a static pod that has yet to restart with its guard.
+    pub(super) fn awaits_pod_guard(&self, prior: &Prior<'_>) -> bool {
+        let is_pod = matches!(self.runner.kind(), RunnerKind::Kubelet);
+        is_pod && !runner::has_bootstrap_guard(prior.object)
+    }
+
+    /// Returns true if all members serve clients.
+    fn all_members_serve(&self) -> bool {
+        self.cluster.running().is_some_and(|running| running.members.iter().all(Member::is_serving))
     }
 }
 

@@ -6,7 +6,7 @@
 
 use self::ClusterFact::*;
 use self::ConfigFact::{Address, Changed, Location, Same};
-use self::HostFact::{Directory, Files, Lost, Nothing};
+use self::HostFact::{Files, Lost, Nothing};
 
 /// Declares an enum whose variants appear in the docs table as their first doc comment line.
 macro_rules! in_words {
@@ -31,10 +31,6 @@ macro_rules! in_words {
 in_words! {
     /// The status of the cluster, as reported by its members and their hosts.
     ClusterFact {
-        /// was not queried
-        ///
-        /// The first planning pass only determines whether a query is needed, and is never shown.
-        NotQueried,
         /// is being restored from a snapshot
         ///
         /// `quorate restore` sets this regardless of the previous status.
@@ -87,8 +83,6 @@ in_words! {
     HostFact {
         /// nothing (new member)
         Nothing,
-        /// simulated host
-        Directory,
         /// files, no data
         Files,
         /// files and data
@@ -129,8 +123,6 @@ in_words! {
         StartAsListed,
         /// Is removed, then created in the new location as a new member.
         Relocate,
-        /// Its files are written.
-        Write,
         /// Its files are corrected, and it bootstraps the cluster with the other new members.
         Start,
         /// Is recreated and bootstraps the cluster, which cannot hold any writes yet.
@@ -177,15 +169,13 @@ pub(crate) struct Facts {
 type Row = (&'static [ClusterFact], &'static [HostFact], &'static [ConfigFact], Case);
 
 /// The table. The first matching row wins.
-const TABLE: [Row; 21] = [
+const TABLE: [Row; 19] = [
     (&[Restoring], &[], &[], Case::Restore),
-    (&[NotQueried, NotBootstrapped, Bootstrapping, Incomplete], &[Nothing], &[], Case::Bootstrap),
+    (&[NotBootstrapped, Bootstrapping, Incomplete], &[Nothing], &[], Case::Bootstrap),
     (&[Unreachable, Expired, Unknown], &[Nothing], &[], Case::RefuseBootstrap),
     (&[Awaiting], &[Nothing], &[], Case::StartAsListed),
     (&[], &[Nothing], &[], Case::Join),
     (&[], &[], &[Location], Case::Relocate),
-    (&[], &[Directory], &[Same], Case::Keep),
-    (&[], &[Directory], &[], Case::Write),
     (&[NotBootstrapped], &[], &[], Case::Start),
     (&[Bootstrapping], &[Files], &[], Case::Start),
     (&[Bootstrapping], &[], &[Changed, Address], Case::Rebootstrap),
@@ -198,7 +188,7 @@ const TABLE: [Row; 21] = [
     (&[Voter, NoQuorum, Awaiting], &[], &[], Case::Restart),
     (&[Unreachable, Incomplete], &[], &[Address], Case::RefuseAddress),
     (&[Unknown], &[], &[], Case::RefuseChange),
-    (&[NotQueried, Unreachable, Incomplete, Expired], &[], &[], Case::StartAlone),
+    (&[Unreachable, Incomplete, Expired], &[], &[], Case::StartAlone),
 ];
 
 fn fits<T: PartialEq>(column: &[T], fact: &T) -> bool {
@@ -252,9 +242,7 @@ mod tests {
             false => words.join(", or "),
         };
         let row = |(clusters, hosts, configs, case): &Row| {
-            // Users never see the first planning pass.
-            let clusters = clusters.iter().filter(|cluster| **cluster != NotQueried);
-            let cluster = cell(clusters.map(|cluster| cluster.words()).collect());
+            let cluster = cell(clusters.iter().map(|cluster| cluster.words()).collect());
             let host = cell(hosts.iter().map(|host| host.words()).collect());
             let config = cell(configs.iter().map(|config| config.words()).collect());
             format!("| {cluster} | {host} | {config} | {} |\n", case.words())

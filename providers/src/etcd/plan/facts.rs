@@ -2,21 +2,18 @@
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::quorum::{
-    ClusterCondition, Member, MemberIds, ObservedCluster, ObservedMember, ProbeResult,
-};
+use quorate_engine::quorum::{ClusterCondition, Member, MemberIds, ObservedMember, ProbeResult};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::plan::decision_table::{ClusterFact, ConfigFact, Facts, HostFact};
-use crate::etcd::plan::{expired_ca, membership, upgrade};
+use crate::etcd::plan::{expired_ca, membership, settings, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::flags::GUARD_URL;
 use crate::etcd::spec::member::Inputs;
-use crate::host::files;
 
 impl<'r> MemberPlan<'r> {
     /// Returns the facts for a new member.
@@ -47,13 +44,12 @@ impl<'r> MemberPlan<'r> {
         if facts.host != HostFact::Data || facts.config != ConfigFact::Changed {
             return false;
         }
-        let Some(observed) = self.request.cluster else { return false };
         let cannot_take_turns = match facts.cluster {
             // With a single CA, the members that respond have the new one, and can be waited for.
             ClusterFact::Voter | ClusterFact::NoQuorum => {
                 Certificates::of(prior.object).peer_ca_file().is_some()
             }
-            _ => matches!(observed.condition, ClusterCondition::QueryFailed { .. }),
+            _ => matches!(self.cluster.condition, ClusterCondition::QueryFailed { .. }),
         };
         cannot_take_turns && self.replaces_expired_ca(prior)
     }
@@ -64,9 +60,7 @@ impl<'r> MemberPlan<'r> {
     }
 
     fn host_fact(&self, prior: &Prior<'_>) -> HostFact {
-        if files::is_simulated(prior.object) {
-            HostFact::Directory
-        } else if self.listed().is_some_and(|listed| self.has_lost_its_data(listed)) {
+        if self.listed().is_some_and(|listed| self.has_lost_its_data(listed)) {
             HostFact::Lost
         } else if prior.has_data() {
             HostFact::Data
@@ -97,12 +91,13 @@ impl<'r> MemberPlan<'r> {
     /// `listed` is `None` for a new member too, which a running cluster therefore reports as
     /// `Removed`.
     pub(super) fn cluster_fact(&self, listed: Option<&Member>) -> ClusterFact {
-        let Some(observed) = self.request.cluster else { return ClusterFact::NotQueried };
-        match &observed.condition {
+        match &self.cluster.condition {
             ClusterCondition::Restoring => ClusterFact::Restoring,
             ClusterCondition::NotBootstrapped => ClusterFact::NotBootstrapped,
             ClusterCondition::Bootstrapping(_) => ClusterFact::Bootstrapping,
-            ClusterCondition::Down(_) if membership::never_had_quorum(observed, self.runner) => {
+            ClusterCondition::Down(_)
+                if membership::never_had_quorum(self.cluster, self.runner) =>
+            {
                 ClusterFact::Incomplete
             }
             ClusterCondition::Down(_) => ClusterFact::Unreachable,
@@ -137,7 +132,7 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns the member's entry in the member list, if the cluster is running.
     pub(super) fn listed(&self) -> Option<&'r Member> {
-        self.request.cluster?.running()?;
+        self.cluster.running()?;
         self.request.member?.listed.as_ref()
     }
 
@@ -173,7 +168,7 @@ impl<'r> MemberPlan<'r> {
     /// Returns true if the member has never started, so that any data on its host is not its own.
     /// A member has no name in the member list until its first start.
     fn was_added_over_old_data(&self, listed: &Member) -> bool {
-        let peers = self.request.cluster.into_iter().flat_map(|cluster| cluster.members.values());
+        let peers = self.cluster.members.values();
         let mut entries = peers.filter_map(ObservedMember::view).flat_map(|view| &view.members);
         entries.any(|entry| entry.id == listed.id && entry.name.is_empty())
     }
@@ -181,14 +176,13 @@ impl<'r> MemberPlan<'r> {
     /// Returns true if a stopped member cannot rejoin with the data that has these IDs. The planner
     /// then asks the lineage table whether that data may be set aside.
     fn has_other_data(&self, listed: &Member, ids: Option<&MemberIds>) -> bool {
-        let Some(cluster) = self.request.cluster else { return false };
-        let Some(running) = cluster.running() else { return false };
+        let Some(running) = self.cluster.running() else { return false };
         let Some(member) = self.request.member else { return false };
         // The cluster that responds may be the wrong one, so its member list proves nothing.
-        if cluster.standing_of_serving() != Standing::Current {
+        if self.cluster.standing_of_serving() != Standing::Current {
             return false;
         }
-        match cluster.standing_of(member) {
+        match self.cluster.standing_of(member) {
             Standing::Superseded | Standing::Foreign => true,
             // A previous member's data forms no cluster, so it must not block one without quorum.
             Standing::Current => {
@@ -203,7 +197,7 @@ impl<'r> MemberPlan<'r> {
     /// The cluster ID depends on the initial members, so the member may never connect.
     fn waits_for_another_cluster(&self) -> bool {
         let Some(prior) = self.request.prior else { return false };
-        let Some(running) = self.request.cluster.and_then(ObservedCluster::running) else {
+        let Some(running) = self.cluster.running() else {
             return false;
         };
         let flags = self.runner.known_flags(prior).unwrap_or_default();
@@ -224,7 +218,7 @@ impl<'r> MemberPlan<'r> {
     /// Warns if the member has lost its data and there is no quorum. Counting the members that have
     /// data would not show that quorum can return, because some may have been removed manually.
     pub(super) fn lost_data_warning(&self, facts: Facts) -> Option<Diagnostic> {
-        let is_stuck = match self.request.cluster?.running() {
+        let is_stuck = match self.cluster.running() {
             Some(running) => facts.host == HostFact::Lost && running.voters_up() < running.quorum(),
             None => facts.host == HostFact::Files && facts.cluster == ClusterFact::Unreachable,
         };
@@ -240,20 +234,15 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns the reason or attribute that forces the member to be recreated in a new location.
     pub(super) fn relocation_reason(&self, prior: &Prior<'_>) -> Option<String> {
-        if files::is_moved(prior.object, self.wanted) {
-            return Some("it moves to another host".to_owned());
-        }
-        for attr in self.runner.location_attrs() {
-            if !attrs::same(prior.object, self.wanted, &[attr]) {
-                return Some((*attr).to_owned());
-            }
+        if let Some(reason) = settings::new_location(self.runner, prior.object, self.wanted) {
+            return Some(reason);
         }
         self.moves_log(prior).then(|| "wal-dir".to_owned())
     }
 
     /// Returns true if `--wal-dir` changes. A restart would leave the member without its Raft log.
     fn moves_log(&self, prior: &Prior<'_>) -> bool {
-        if !prior.has_data() || files::is_simulated(prior.object) {
+        if !prior.has_data() {
             return false;
         }
         let default = format!("{}/member/wal", prior.data_dir);
@@ -275,7 +264,7 @@ impl<'r> MemberPlan<'r> {
     pub(super) fn is_up_to_date(&self, prior: &Prior<'_>) -> bool {
         // An interrupted run may have written the files without restarting the unit.
         let is_in_doubt = self.request.in_flight && self.runner.state().is_some();
-        self.has_current_files(prior) && (files::is_simulated(prior.object) || !is_in_doubt)
+        self.has_current_files(prior) && !is_in_doubt
     }
 
     /// Returns true for a learner that runs as configured and follows a leader.
@@ -291,8 +280,7 @@ impl<'r> MemberPlan<'r> {
             let on_host = attrs::text(prior.object, file.attr);
             on_host.is_some_and(|on_host| self.runner.is_same(on_host, text))
         });
-        let is_running = files::is_simulated(prior.object) || self.is_running(prior.object);
-        files_match && is_running
+        files_match && self.is_running(prior.object)
     }
 
     /// Returns true if the process is running with the configured binary, if the runner tells.

@@ -54,9 +54,9 @@ struct ReplacedFile {
 }
 
 impl<'a> Reader<'a> {
-    /// Returns `None` if the state does not have the member, or if its host is simulated.
+    /// Returns `None` if the state does not have the member.
     pub fn of(member: &'a ObservedMember) -> Option<Reader<'a>> {
-        let attrs = member.recorded.as_ref().filter(|recorded| !files::is_simulated(recorded))?;
+        let attrs = member.recorded.as_ref()?;
         let flags = runner::of(attrs).known_flags(attrs).unwrap_or_default();
         let client = probe::credentials(attrs);
         let files_in_flags = |prefix: &str| {

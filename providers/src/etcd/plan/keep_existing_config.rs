@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::quorum::ObservedCluster;
 use quorate_engine::resource::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
@@ -18,12 +19,15 @@ use crate::etcd::spec::version::release_in;
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
 
-/// Warns about a member that would be repaired without `keep_existing_config`. The cluster is
-/// queried only if other members change.
-pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> Option<Diagnostic> {
+/// Warns about a member that would be repaired without `keep_existing_config`.
+pub(super) fn repair_warning(
+    runner: &dyn Runner,
+    request: &PlanRequest<'_>,
+    cluster: &ObservedCluster,
+) -> Option<Diagnostic> {
     let prior = request.prior?;
     let name = Inputs::of(prior).name()?;
-    let defect = defect(runner, request, prior)?;
+    let defect = defect(runner, request, cluster, prior)?;
     let detail = format!("{name} {defect}. It is in keep_existing_config, so it is not repaired.");
     let help = format!("Remove {name} from keep_existing_config and plan again to see the repair.");
     let warning = Diagnostic::warning("Member in keep_existing_config needs repair", detail);
@@ -34,9 +38,14 @@ pub(super) fn repair_warning(runner: &dyn Runner, request: &PlanRequest<'_>) -> 
 ///
 /// With `keep_existing_config`, the plan repairs nothing, so a broken member would look up to date
 /// without a warning.
-fn defect(runner: &dyn Runner, request: &PlanRequest<'_>, prior: &Value) -> Option<&'static str> {
+fn defect(
+    runner: &dyn Runner,
+    request: &PlanRequest<'_>,
+    cluster: &ObservedCluster,
+    prior: &Value,
+) -> Option<&'static str> {
     let data = Lifecycle::read(prior).ok()?.data;
-    if data.is_some_and(|data| data != Data::Present) && !files::is_simulated(prior) {
+    if data.is_some_and(|data| data != Data::Present) {
         return Some("has an empty or missing data directory");
     }
     if member::network(prior).ok() != member::network(request.proposed).ok() {
@@ -48,7 +57,7 @@ fn defect(runner: &dyn Runner, request: &PlanRequest<'_>, prior: &Value) -> Opti
         return Some("is not running properly");
     }
     // Only a running cluster has a member list.
-    if request.cluster.is_some_and(|cluster| cluster.running().is_some()) {
+    if cluster.running().is_some() {
         let Some(listed) = request.member.and_then(|member| member.listed.as_ref()) else {
             return Some("is no longer in the member list");
         };
@@ -144,6 +153,12 @@ pub(super) fn explain_version(request: &PlanRequest<'_>, refusal: Refusal) -> Re
     refusal.diagnostic.help(help).next(stop_keeping(name)).into()
 }
 
+/// Returns true if the configuration has another release than the state.
+pub(super) fn changes_release(runner: &dyn Runner, request: &PlanRequest<'_>) -> bool {
+    let Some(prior) = request.prior else { return false };
+    !attrs::same(prior, request.proposed, &[runner.version_attr()])
+}
+
 /// Rejects a new etcd binary that the member could not restart with. systemd runs whichever binary
 /// is installed, whereas a static pod keeps its image.
 pub(super) fn check_restartable(
@@ -160,7 +175,7 @@ pub(super) fn check_restartable(
     let Some(old) = reported.or(release(prior)) else { return Ok(()) };
     let Some(new) = release(request.proposed) else { return Ok(()) };
     // Nothing prepares the cluster for this restart, so it is judged without the other members.
-    if upgrade::check(runner.kind(), old, new, &PeerVersions::Directories).is_ok() {
+    if upgrade::check(runner.kind(), old, new, &PeerVersions::Alone).is_ok() {
         return Ok(());
     }
     let name = Inputs::of(request.proposed).name().unwrap_or_default();
@@ -182,11 +197,10 @@ pub(super) fn check_restartable(
 /// Such a member is never upgraded, so the others could move away from it one valid step at a time.
 /// `before` and `after` are the releases of the member being planned.
 pub(super) fn check_version_skew(
-    request: &PlanRequest<'_>,
+    observed: &ObservedCluster,
     before: &str,
     after: &str,
 ) -> Result<(), Refusal> {
-    let Some(observed) = request.cluster else { return Ok(()) };
     let Some(old) = release_in(before) else { return Ok(()) };
     let Some(new) = release_in(after) else { return Ok(()) };
     // A patch release does not add to the skew.

@@ -19,7 +19,6 @@ use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::etcd_api::membership::Change;
 use crate::etcd_api::{Call, Endpoints};
-use crate::host::files;
 
 /// Returns true if a member is configured as a permanent learner.
 pub(super) fn is_permanent(member: &ObservedMember) -> bool {
@@ -75,18 +74,15 @@ impl MemberPlan<'_> {
     /// Plans a permanent learner of a cluster that is not bootstrapped yet. etcd cannot bootstrap a
     /// learner, so it waits until the voters have formed the cluster, and is then added.
     ///
-    /// In the first planning pass, and without a voter to add it through, it gets no membership
-    /// steps.
+    /// Without a voter to add it through, it gets no membership steps.
     pub(super) fn join_new_cluster(&self) -> FirstStart {
         let start_only =
             FirstStart { state: ClusterState::Existing, ..membership::bootstrap(&self.member) };
-        // The learner is added through a voter, which needs a real host that was reached.
-        let Some(observed) = self.request.cluster else { return start_only };
+        // The learner is added through a voter, whose host must be reachable.
         let reached = membership::peers(self.request).filter(|peer| peer.probe.is_some());
-        let voters = reached.filter_map(|peer| peer.configured.as_ref());
-        let voters: Vec<&Value> = voters.filter(|voter| !files::is_simulated(voter)).collect();
+        let voters: Vec<&Value> = reached.filter_map(|peer| peer.configured.as_ref()).collect();
         let Some(first_voter) = voters.first() else { return start_only };
-        let Some(endpoints) = membership::endpoints_from(observed, first_voter) else {
+        let Some(endpoints) = membership::endpoints_from(self.cluster, first_voter) else {
             return start_only;
         };
         let voter_urls = voters.iter().copied().filter_map(probe::client_url).collect();
@@ -122,13 +118,12 @@ impl MemberPlan<'_> {
 
     /// Refuses to record a role that the member does not have and cannot be given now.
     pub(super) fn check_role(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
-        let Some(observed) = self.request.cluster else { return Ok(()) };
         // No member list has given the member a role yet.
-        if observed.is_new() || files::is_simulated(self.wanted) {
+        if self.cluster.is_new() {
             return Ok(());
         }
         // Only a running cluster can tell the member's role, or promote it.
-        if observed.running().is_none() && self.changes_role(prior) {
+        if self.cluster.running().is_none() && self.changes_role(prior) {
             return Err(self.unknown_status("was not changed"));
         }
         let is_voter = self.listed().is_some_and(|listed| listed.is_voter);

@@ -88,7 +88,7 @@ fn size_at_bootstrap(
     if initial_size != voters.len() {
         return None;
     }
-    // A voter without an object was not probed, and may have run.
+    // Nothing is known about a voter without an object, so it may have run.
     let has_object =
         |name: &String| observed.members.values().any(|peer| name_of(peer) == Some(name));
     voters.keys().all(has_object).then_some(initial_size)
@@ -165,10 +165,6 @@ impl<'a> ClusterAtTurn<'a> {
     /// Returns `None` if there is no such member. `except` is the member being changed, which may
     /// be down or removed by the time the steps run.
     fn others(&self, except: &str) -> Option<Endpoints> {
-        // Members on simulated hosts have no API.
-        if self.running.id.is_empty() {
-            return None;
-        }
         let is_excepted = |peer: &ObservedMember| {
             let listed_name = peer.listed.as_ref().map(|listed| &*listed.name);
             listed_name == Some(except) || configured_name(peer) == Some(except)
@@ -407,15 +403,14 @@ pub(crate) fn all_endpoints(probe: &Probe, observed: &ObservedCluster) -> Endpoi
 }
 
 /// Returns the client URLs of the serving members other than `name`.
-pub(crate) fn serving_peers(observed: Option<&ObservedCluster>, name: &str) -> Vec<String> {
-    let members = observed.into_iter().flat_map(member_list);
+pub(crate) fn serving_peers(observed: &ObservedCluster, name: &str) -> Vec<String> {
+    let members = member_list(observed);
     let others = members.filter(|member| member.is_serving() && *member.name != *name);
     others.map(|member| member.client_url.to_string()).collect()
 }
 
 /// Returns the releases of the other reachable members, and the cluster version.
-pub(crate) fn peer_versions(request: &PlanRequest<'_>) -> PeerVersions {
-    let Some(observed) = request.cluster else { return PeerVersions::NotQueried };
+pub(crate) fn peer_versions(request: &PlanRequest<'_>, observed: &ObservedCluster) -> PeerVersions {
     PeerVersions::Running {
         releases: peers(request).filter_map(release_of).collect(),
         cluster: cluster_version(observed),
@@ -462,8 +457,11 @@ fn downgrade_target(observed: &ObservedCluster) -> Option<Minor> {
 
 /// Returns the step that cancels a downgrade below the `wanted` release. It belongs to the first
 /// serving voter that stays in the cluster.
-pub(crate) fn cancel_downgrade(request: &PlanRequest<'_>, wanted: &str) -> Option<Step> {
-    let observed = request.cluster?;
+pub(crate) fn cancel_downgrade(
+    request: &PlanRequest<'_>,
+    observed: &ObservedCluster,
+    wanted: &str,
+) -> Option<Step> {
     let is_reverted = downgrade_target(observed)? < upgrade::minor_of(wanted)?;
     if !is_reverted {
         return None;
@@ -610,18 +608,6 @@ pub(crate) fn endpoints_from(observed: &ObservedCluster, object: &Value) -> Opti
 ///
 /// A join changes the member list, which takes quorum and another member that accepts the request.
 pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
-    // Only a cluster on simulated hosts has no ID.
-    if running.id.is_empty() {
-        let detail = format!(
-            "Adding {name} to a running cluster requires the etcd API, which is not available on \
-             simulated hosts (the `directory` transport)."
-        );
-        let help = "Configure the members' real hosts. To add the member manually, run `etcdctl \
-                    member add --learner`, start it with --initial-cluster-state=existing, then \
-                    run `etcdctl member promote`.";
-        let refused = Diagnostic::error("Cannot add a member on simulated hosts", detail);
-        return refused.help(help).into();
-    }
     if running.voters_up() < running.quorum() {
         let detail = format!(
             "{name} cannot join: {} of {} voting members have a leader, and quorum requires {}.",

@@ -22,38 +22,33 @@ pub(super) mod recorded_restart;
 mod restart;
 mod restore;
 mod rollback;
+pub(super) mod settings;
 mod startup_limit;
 pub(super) mod upgrade;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{Member, MemberChange, MemberChangeKind, ObservedCluster};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
-use quorate_engine::schema::{Role, Schema};
+use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step, UnitVerb};
 
 use self::decision_table::Case;
 use self::membership::{ClusterAtTurn, FirstStart};
-use self::upgrade::PeerVersions;
+use self::settings::{Settings, plain, wanted_files};
 use super::runner::{self, Runner, RunnerKind, StartupFile, systemd, test_pod};
 use super::spec::data_dir::{self, Data};
 use super::spec::flags::{ClusterState, EtcdMember, Peer};
-use super::spec::lint::advisories;
 use super::spec::member::{self, Inputs, Lifecycle};
 use super::topology::probe;
 use super::wait;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::host::files::{self, WantedFile, plan_files};
+use crate::host::files::{self, plan_files};
 use crate::host::{keep_existing, unit};
-use crate::lint;
-
-/// A member's URLs, which are derived from its other attributes.
-const URLS: [&str; 3] =
-    [Names::<Lifecycle>::client_url, Names::<Lifecycle>::peer_url, Names::<Lifecycle>::health_url];
 
 /// Attributes that follow the configuration even with `keep_existing_config`.
-const AS_CONFIGURED: [&str; 4] = [
+pub(super) const AS_CONFIGURED: [&str; 4] = [
     Names::<Inputs>::cluster,
     Names::<Inputs>::wait_timeout,
     Names::<Lifecycle>::keep_data,
@@ -62,30 +57,34 @@ const AS_CONFIGURED: [&str; 4] = [
 
 /// Plans a new or existing member.
 ///
-/// The engine calls this first without `request.cluster`. That plan only shows whether the members
-/// must be probed, so the checks that need the cluster let it pass.
-///
 /// A member whose data is not mounted is refused before its case is selected, because it would seem
 /// to have lost its data and be rebuilt on the underlying file system.
 pub(super) fn plan(
     runner: &dyn Runner,
     schema: &Schema,
     request: &PlanRequest<'_>,
+    cluster: &ObservedCluster,
 ) -> Result<Planned, Refusal> {
     // An adopted member keeps its files until it is removed from `keep_existing_config`.
     if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED) {
-        keep_existing_config::check_restartable(runner, request)?;
+        let mut objection = None;
+        if let Err(refusal) = keep_existing_config::check_restartable(runner, request) {
+            if keep_existing_config::changes_release(runner, request) {
+                return Err(refusal);
+            }
+            objection = Some(Box::new(refusal));
+        }
         let mut warnings = Vec::new();
-        warnings.extend(keep_existing_config::repair_warning(runner, request));
+        warnings.extend(keep_existing_config::repair_warning(runner, request, cluster));
         warnings.extend(keep_existing_config::deferred_settings(runner, request));
-        return Ok(Planned { warnings, ..kept });
+        return Ok(Planned { warnings, objection, ..kept });
     }
     let host = attrs::host(request.proposed)?;
     bootstrap::check_mounted(request, &host)?;
     let planned = if attrs::any_unknown(request.config, &runner.inputs()) {
         plan_with_unknowns(runner, schema, request, &host)?
     } else {
-        plan_known(runner, request, &host)?
+        plan_known(runner, request, cluster, &host)?
     };
 
     // These steps are the same for every case of the decision table.
@@ -105,33 +104,16 @@ pub(super) fn plan(
 fn plan_known(
     runner: &dyn Runner,
     request: &PlanRequest<'_>,
+    cluster: &ObservedCluster,
     host: &Host,
 ) -> Result<Planned, Refusal> {
-    let proposed = member::with_cluster_version(request.proposed, request.cluster);
-    let resolved = runner.resolve(request.config, &proposed)?;
-    // A token that is not known becomes null. Only a bootstrap sets a new one.
-    let token = Lifecycle::cluster_token(Lifecycle::of(&resolved).cluster_token());
-    let wanted = attrs::with(&resolved, [token]);
-    let member = runner.member(&wanted)?;
-    let inputs = Inputs::read(&wanted)?;
-    let mut warnings = lint::warnings(&member::findings(&member, &inputs))?;
-
-    // A problem with the host refuses a new member, but is only a warning for an established one.
-    let established = established_member(request);
-    let unit = established.and_then(systemd::unit_of);
-    warnings.extend(preflight::for_member(request.config, &member, unit).judge(established)?);
-
-    // kubeadm's default images always lag, so only `status` keeps reporting an installed release.
-    let keeps_release =
-        established.is_some_and(|old| attrs::same(old, &wanted, &[runner.version_attr()]));
-    if !keeps_release && let Ok(release) = member.image.tag.parse() {
-        warnings.extend(advisories(&release).as_ref().map(lint::diagnostic));
-    }
-
-    let startup_files = runner.startup_files(&wanted)?;
+    let proposed = member::with_cluster_version(request.proposed, cluster);
+    let Settings { wanted, member, inputs, startup_files, warnings } =
+        Settings::of(runner, request.config, &proposed, established_member(request, cluster))?;
     let mut plan = MemberPlan {
         runner,
         request,
+        cluster,
         host,
         member,
         wanted: &wanted,
@@ -151,47 +133,28 @@ fn plan_known(
 }
 
 /// Returns the member of a bootstrapped cluster that the planned member continues or replaces.
-fn established_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value> {
-    if request.cluster.is_some_and(ObservedCluster::is_new) {
+fn established_member<'r>(
+    request: &PlanRequest<'r>,
+    cluster: &'r ObservedCluster,
+) -> Option<&'r Value> {
+    if cluster.is_new() {
         return None;
     }
-    request.prior.or_else(|| restore::previous_member(request))
+    request.prior.or_else(|| restore::previous_member(request, cluster))
 }
 
-/// Plans a member that has unknown attributes. Only a new voter may have them, because every other
-/// case is selected by comparing its settings with the host and the cluster.
+/// Plans a member that has unknown attributes.
 fn plan_with_unknowns(
     runner: &dyn Runner,
     schema: &Schema,
     request: &PlanRequest<'_>,
     host: &Host,
 ) -> Result<Planned, Refusal> {
-    if request.prior.is_some() {
-        let summary = "The settings of a running member are not known yet";
-        let detail = "Some settings of this running member are known only after other objects are \
-                      applied. Apply those first with `-target`, then plan again.";
-        return Err(Diagnostic::error(summary, detail).into());
-    }
-    if member::is_learner(request.proposed) {
-        let detail = "The settings of a learner must be known at plan time.".to_owned();
-        return Err(attrs::invalid("learner", detail));
-    }
-
-    // Whatever is derived from the settings is unknown too: URLs, file contents and defaults.
+    let after = settings::with_unknowns(runner, schema, request)?;
     let startup_files = runner.startup_files(request.proposed)?;
-    let defaulted = schema.attrs.iter().filter(|attr| attr.role == Role::OptionalComputed);
-    let mut derived = URLS.to_vec();
-    derived.extend(startup_files.iter().map(|file| file.attr));
-    derived.extend(defaulted.map(|attr| attr.name));
-    let after = attrs::with_unknown(request.proposed, schema, &derived);
-
     let contents = vec![Content::Unknown; startup_files.len()];
     let planned =
         create_and_start(runner, request, host, &after, &startup_files, contents.clone())?;
-    // A simulated host starts no process, so it writes no WAL to wait for.
-    if files::is_simulated(&after) {
-        return Ok(planned);
-    }
     let contents = bootstrap::Guarded { interim: contents.clone(), last: contents };
     bootstrap::end_bootstrap(runner, request, host, planned, &startup_files, contents)
 }
@@ -219,32 +182,15 @@ fn create_and_start(
 ) -> Result<Planned, Refusal> {
     let mut steps = runner.directories(after, host)?;
     let written = plan_files(request, host, &wanted_files(startup_files, contents))?;
-    let is_simulated = files::is_simulated(after);
-    let data = if is_simulated { Data::Empty } else { Data::Present };
-    let after = attrs::with(&written.described(after), [Lifecycle::data(data)]);
+    let after = attrs::with(&written.described(after), [Lifecycle::data(Data::Present)]);
     steps.extend(written.steps);
-    if !is_simulated {
-        steps.extend(runner.start(&after, host)?);
-    }
+    steps.extend(runner.start(&after, host)?);
     Ok(Planned::new(after, steps))
-}
-
-fn wanted_files(startup_files: &[StartupFile], contents: Vec<Content>) -> Vec<WantedFile> {
-    let with_content = |(file, content): (&StartupFile, _)| WantedFile {
-        over: file.overwrites.clone(),
-        owner: file.owner.clone(),
-        ..WantedFile::new(&file.path, file.mode, content)
-    };
-    startup_files.iter().zip(contents).map(with_content).collect()
 }
 
 /// Returns the contents of an object's startup files, if all are known.
 fn known_contents(startup_files: &[StartupFile], object: &Value) -> Option<Vec<String>> {
     startup_files.iter().map(|file| attrs::text(object, file.attr).map(str::to_owned)).collect()
-}
-
-fn plain(texts: &[String]) -> Vec<Content> {
-    texts.iter().map(|text| Content::Plain(text.as_bytes().into())).collect()
 }
 
 /// A member as observed during refresh.
@@ -271,6 +217,7 @@ impl Prior<'_> {
 struct MemberPlan<'r> {
     runner: &'r dyn Runner,
     request: &'r PlanRequest<'r>,
+    cluster: &'r ObservedCluster,
     host: &'r Host,
     /// The member as configured, with the flags for a bootstrap.
     member: EtcdMember,
@@ -302,13 +249,18 @@ impl<'r> MemberPlan<'r> {
         // While an interrupted change is open, a third value of a setting is refused.
         let case = in_place.case_during_open_change(facts, prior)?;
         let mut warnings = Vec::new();
-        if case.keeps_the_member() {
+        let mut objection = None;
+        if in_place.is_left_alone(prior, case) {
+            // Someone may have promoted or upgraded it by hand.
+            objection = in_place.check_in_place_change(prior, case).err().map(Box::new);
+        } else if case.keeps_the_member() {
             warnings.extend(in_place.check_in_place_change(prior, case)?);
         }
         warnings.extend(in_place.lost_data_warning(facts));
         // A member that is loading or receiving data would have to start over if it were stopped.
         let until_idle = in_place.until_idle(prior, case)?;
-        let cancel_downgrade = membership::cancel_downgrade(self.request, self.wanted_release());
+        let cancel_downgrade =
+            membership::cancel_downgrade(self.request, self.cluster, self.wanted_release());
 
         let mut planned = match case {
             Case::Restore => self.restore(),
@@ -325,7 +277,6 @@ impl<'r> MemberPlan<'r> {
             Case::Rejoin => self.rejoin(prior),
             Case::ResumeJoin => in_place.resume_join(prior, &self.member),
             Case::Start => self.start(prior),
-            Case::Write => in_place.run(prior),
             Case::Keep => in_place.keep(prior),
             Case::Restart => in_place.restart(prior),
             Case::StartAlone => in_place.start_alone(prior),
@@ -343,7 +294,12 @@ impl<'r> MemberPlan<'r> {
         }
         before_start::insert(&mut planned, 0, until_idle);
         warnings.append(&mut planned.warnings);
-        Ok(Planned { warnings, ..planned })
+        Ok(Planned { warnings, objection, ..planned })
+    }
+
+    /// Returns true if the plan asks nothing new of the member's process.
+    fn is_left_alone(&self, prior: &Prior<'_>, case: Case) -> bool {
+        case == Case::Keep && !self.request.in_flight && !self.changes_role(prior)
     }
 
     /// Plans a new member. That includes one that is replaced or moves, one whose host was wiped,
@@ -401,7 +357,7 @@ impl<'r> MemberPlan<'r> {
         // The object being replaced is destroyed first, so its files must not count as written.
         let request = PlanRequest { prior: None, ..*self.request };
         let bootstraps = first_start.state == ClusterState::New;
-        let mut planned = if bootstraps && !files::is_simulated(self.wanted) {
+        let mut planned = if bootstraps {
             self.bootstrap(&request)?
         } else {
             let texts = self.runner.render(&self.member, self.wanted)?;
@@ -435,41 +391,37 @@ impl<'r> MemberPlan<'r> {
     /// It is refused while the cluster's status is unknown, because it could bootstrap a second
     /// cluster beside one that Quorate cannot see.
     fn first_start(&self, case: Case, lost: Option<&Member>) -> Result<FirstStart, Refusal> {
-        match (case, self.request.cluster) {
-            (Case::Join, Some(observed)) => {
+        match case {
+            Case::Join => {
                 keep_existing_config::check_not_new(self.request)?;
                 self.may_join()?;
-                let member_changes = match observed.running() {
+                let member_changes = match self.cluster.running() {
                     Some(running) => membership::join_changes(&self.member, running, lost),
                     None => Vec::new(),
                 };
-                self.join(observed, member_changes)
+                self.join(member_changes)
             }
-            (Case::StartAsListed, Some(observed)) => {
+            Case::StartAsListed => {
                 self.may_join()?;
-                Ok(membership::as_listed(&self.member, observed))
+                Ok(membership::as_listed(&self.member, self.cluster))
             }
-            (Case::RefuseBootstrap, _) => Err(self.unknown_status("was not created")),
+            Case::RefuseBootstrap => Err(self.unknown_status("was not created")),
             // etcd cannot bootstrap a learner.
             _ if self.member.is_learner => Ok(self.join_new_cluster()),
             _ => Ok(membership::bootstrap(&self.member)),
         }
     }
 
-    fn join(
-        &self,
-        observed: &ObservedCluster,
-        member_changes: Vec<MemberChange>,
-    ) -> Result<FirstStart, Refusal> {
-        match ClusterAtTurn::of(observed, self.request.turn) {
+    fn join(&self, member_changes: Vec<MemberChange>) -> Result<FirstStart, Refusal> {
+        match self.cluster_at_turn() {
             Some(at_turn) => membership::join(&self.member, &at_turn, member_changes),
             None => Err(self.unknown_status("was not created")),
         }
     }
 
-    /// Returns the cluster as it will be at this member's turn, if it was queried and is running.
+    /// Returns the cluster as it will be at this member's turn, if it is running.
     fn cluster_at_turn(&self) -> Option<ClusterAtTurn<'r>> {
-        ClusterAtTurn::of(self.request.cluster?, self.request.turn)
+        ClusterAtTurn::of(self.cluster, self.request.turn)
     }
 
     /// Returns the configured image or version, which is empty if it is not known.
@@ -563,11 +515,10 @@ impl<'r> MemberPlan<'r> {
         prior: &Prior<'_>,
         configured: &EtcdMember,
     ) -> Result<Planned, Refusal> {
-        let Some(observed) = self.request.cluster else { return self.keep(prior) };
         self.may_join()?;
         let join = membership::join_change(configured);
         let as_new_member = MemberPlan { member: configured.clone(), ..self };
-        let first_start = as_new_member.join(observed, vec![join])?;
+        let first_start = as_new_member.join(vec![join])?;
         let planned = if self.is_joining(prior) {
             // A restart would only make the learner repeat its work.
             self.unchanged(prior)?
@@ -611,31 +562,19 @@ impl<'r> MemberPlan<'r> {
     ) -> Result<Option<Diagnostic>, Refusal> {
         self.check_role(prior)?;
         self.check_database_fits_quota(prior)?;
-        if !self.is_new_cluster() {
+        if !self.cluster.is_new() {
             member::check_ports_unchanged(prior.object, self.wanted)?;
-        }
-        // Without data, an older etcd may never have run. The second planning pass decides.
-        let may_have_run = self.request.cluster.is_some() || prior.has_data();
-        if !may_have_run && !files::is_simulated(prior.object) {
-            return Ok(None);
         }
         self.check_version_change(prior.object, case)
     }
 
-    /// Returns true if the cluster cannot have accepted any writes.
-    fn is_new_cluster(&self) -> bool {
-        self.request.cluster.is_some_and(ObservedCluster::is_new)
-    }
-
     /// The error for a member that cannot be changed while the cluster's status is unknown.
     fn unknown_status(&self, what: &str) -> Refusal {
-        let not_queried = ObservedCluster::default();
-        let observed = self.request.cluster.unwrap_or(&not_queried);
-        membership::unknown_status(&format!("{} {what}", self.member.name), observed)
+        membership::unknown_status(&format!("{} {what}", self.member.name), self.cluster)
     }
 
     fn cannot_rejoin(&self) -> Refusal {
-        match self.request.cluster.and_then(ObservedCluster::running) {
+        match self.cluster.running() {
             Some(running) => membership::cannot_join(&self.member.name, running),
             None => self.unknown_status("was not changed"),
         }
@@ -649,12 +588,8 @@ impl<'r> MemberPlan<'r> {
     ) -> Result<Option<Diagnostic>, Refusal> {
         let Some([before, after]) = self.releases(prior) else { return Ok(None) };
         upgrade::check_drift(self.request, before, after)?;
-        keep_existing_config::check_version_skew(self.request, before, after)?;
-        let others = if files::is_simulated(self.wanted) {
-            PeerVersions::Directories
-        } else {
-            membership::peer_versions(self.request)
-        };
+        keep_existing_config::check_version_skew(self.cluster, before, after)?;
+        let others = membership::peer_versions(self.request, self.cluster);
         if case == Case::Rejoin && others.all_have_minor_of(after) {
             // The member copies its data from the cluster, so its old version is irrelevant.
             return Ok(None);
@@ -666,10 +601,14 @@ impl<'r> MemberPlan<'r> {
     /// Refuses a release that cannot start in the running cluster.
     fn may_join(&self) -> Result<(), Refusal> {
         let release = self.wanted_release();
-        upgrade::may_join(self.runner.kind(), release, &membership::peer_versions(self.request))
-            .map_err(|refusal| self.advise_end_of_open_change(release, refusal))
-            .map_err(|refusal| keep_existing_config::explain_version(self.request, refusal))
-            .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
+        upgrade::may_join(
+            self.runner.kind(),
+            release,
+            &membership::peer_versions(self.request, self.cluster),
+        )
+        .map_err(|refusal| self.advise_end_of_open_change(release, refusal))
+        .map_err(|refusal| keep_existing_config::explain_version(self.request, refusal))
+        .map_err(|refusal| Refusal { attr: Some(self.runner.version_attr()), ..refusal })
     }
 
     /// Returns the etcd release before and after this plan, if both are known.
@@ -688,7 +627,7 @@ impl<'r> MemberPlan<'r> {
     /// corrected.
     fn with_existing_initial_cluster(&self, prior: &Prior<'_>) -> EtcdMember {
         let mut member = self.member.clone();
-        if self.is_new_cluster() {
+        if self.cluster.is_new() {
             return member;
         }
         let flags = self.runner.known_flags(prior.object).or_else(|| self.recorded_flags());
@@ -704,7 +643,7 @@ impl<'r> MemberPlan<'r> {
             }
             let state = flags.get("initial-cluster-state");
             member.initial_cluster_state = state.and_then(|state| state.parse().ok());
-        } else if let Some(running) = self.request.cluster.and_then(ObservedCluster::running) {
+        } else if let Some(running) = self.cluster.running() {
             // There is no flag to keep, so it describes the cluster as it is now.
             member.initial_cluster = running.members.iter().map(Peer::from).collect();
             member.initial_cluster_state = Some(ClusterState::Existing);
@@ -724,22 +663,9 @@ impl<'r> MemberPlan<'r> {
 
     /// Returns the planned object with these file contents.
     fn planned_object(&self, texts: &[String]) -> Value {
-        let member = &self.member;
-        let mut derived = vec![
-            Lifecycle::client_url(member.client_url()),
-            Lifecycle::peer_url(member.peer_url()),
-            Lifecycle::health_url(member::health_url(member)),
-            Lifecycle::restarted_for(member.restarted_for.clone()),
-        ];
-        for (file, text) in self.startup_files.iter().zip(texts) {
-            derived.push((file.attr, text.as_str().into()));
-        }
-        if let Some((state_attr, running_state)) = self.runner.state() {
-            // A simulated host runs no process.
-            let state = if files::is_simulated(self.wanted) { None } else { Some(running_state) };
-            derived.push((state_attr, attrs::optional(state)));
-        }
-        attrs::with(self.wanted, derived)
+        let object = settings::with_derived(self.wanted, &self.member, self.startup_files, texts);
+        let state = self.runner.state().map(|(attr, running)| (attr, running.into()));
+        attrs::with(&object, state)
     }
 
     /// Writes the files without restarting the member.
@@ -757,9 +683,6 @@ impl<'r> MemberPlan<'r> {
         self.runner.may_write(self.wanted, self.host)?;
         let Planned { after, steps: write, .. } = self.write(prior)?;
         let hand_over = self.hand_over(prior)?;
-        if files::is_simulated(self.wanted) {
-            return Ok(Planned::new(after, [hand_over, write].concat()));
-        }
         let start = self.runner.start(&after, self.host)?;
         // The kubelet starts a member as soon as its manifest exists, so hand over first. With
         // systemd, write first, so that a write error surfaces before the member is stopped.
@@ -815,24 +738,19 @@ impl<'r> MemberPlan<'r> {
     /// Leaves a member running. After an interrupted run, the plan waits until it is healthy,
     /// because that run may have written the files without seeing the member come up.
     ///
-    /// The restart in `member_changes` stops nothing. It makes the engine probe the cluster, and
-    /// gives the wait a turn in the rollout.
+    /// The restart in `member_changes` stops nothing. It gives the wait a turn in the rollout.
     fn keep(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         let mut planned = self.unchanged(prior)?;
         let drops_a_member = self.drops_a_member(prior);
-        if drops_a_member && let Some(observed) = self.request.cluster {
+        if drops_a_member {
             let removals =
-                membership::remove_unstarted_initial_members(&self.member.name, observed);
+                membership::remove_unstarted_initial_members(&self.member.name, self.cluster);
             planned.steps.extend(removals);
         }
-        if files::is_simulated(&planned.after) {
-            return Ok(planned);
-        }
-        // If data may be lost or the membership changes, the cluster must be queried. A member
-        // change in the first planning pass causes that query.
-        let is_intact = prior.has_data() && !drops_a_member && !self.changes_role(prior);
-        let needs_query = self.request.cluster.is_none() && !is_intact;
-        if self.request.in_flight || needs_query {
+        // A removal, a rejoin and the restart for the guard each need other members that serve.
+        planned.depends_on_peers =
+            drops_a_member || !prior.has_data() || self.awaits_pod_guard(prior);
+        if self.request.in_flight {
             // Without quorum, the members that would restore it start only after this one.
             let can_serve = match (self.cluster_at_turn(), self.listed()) {
                 (Some(at_turn), Some(listed)) => at_turn.has_quorum_with(listed),

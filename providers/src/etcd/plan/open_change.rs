@@ -61,14 +61,13 @@ impl MemberPlan<'_> {
     /// While that change is unfinished, a plan may only finish or revert it, so advice to configure
     /// any other version would lead to another refusal.
     pub(super) fn advise_end_of_open_change(&self, release: &str, refusal: Refusal) -> Refusal {
-        let Some(cluster) = self.request.cluster else { return refusal };
-        let peers = membership::peer_versions(self.request);
+        let peers = membership::peer_versions(self.request, self.cluster);
         let lets_member_join = |end: &&Value| {
             let other = attrs::text(end, self.runner.version_attr()).unwrap_or_default();
             upgrade::minor_of(other) > upgrade::minor_of(release)
                 && upgrade::may_join(self.runner.kind(), other, &peers).is_ok()
         };
-        for changing in cluster.members.values() {
+        for changing in self.cluster.members.values() {
             let Some(recorded) = &changing.recorded else { continue };
             let Some(interrupted) = &changing.interrupted_change else { continue };
             if version_setting(recorded) == version_setting(interrupted) {
@@ -100,7 +99,6 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
     ) -> Result<Case, Refusal> {
         let case = facts.case();
-        let Some(cluster) = self.request.cluster else { return Ok(case) };
         let Some(member) = self.request.member else { return Ok(case) };
         let is_created = self.request.prior.is_some();
         if member.is_replaced && !is_created && facts.cluster == ClusterFact::Voter {
@@ -122,11 +120,11 @@ impl MemberPlan<'_> {
         if !continues_with_data {
             return Ok(case);
         }
-        let abandoned = self.abandoned_settings(cluster, prior, interrupted);
+        let abandoned = self.abandoned_settings(self.cluster, prior, interrupted);
         if abandoned.is_empty() {
             return Ok(case);
         }
-        Err(self.unfinished_change(cluster, member, abandoned))
+        Err(self.unfinished_change(self.cluster, member, abandoned))
     }
 
     /// Returns the settings of the `interrupted` change for which the configuration has a third

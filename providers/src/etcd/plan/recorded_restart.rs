@@ -75,7 +75,7 @@ impl ListedObject<'_> {
         let log = runner::of(object).log(object)?;
         let health_url = Lifecycle::of(object).health_url();
         let data_dir = member::data_dir(object)?;
-        let peers = serving_peers(Some(self.cluster), &name);
+        let peers = serving_peers(self.cluster, &name);
         Ok(Probe {
             name,
             client_url,

@@ -46,7 +46,6 @@ impl MemberPlan<'_> {
     /// may be down, and the cluster may lack quorum. The engine checks the returned member change
     /// against quorum, and a wait repeats that check just before the member stops.
     pub(super) fn restart(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
-        let Some(observed) = self.request.cluster else { return self.start_alone(prior) };
         let Some(at_turn) = self.cluster_at_turn() else { return self.start_alone(prior) };
         let Some(listed) = self.listed() else { return self.start_alone(prior) };
         let is_up = listed.has_leader;
@@ -69,13 +68,13 @@ impl MemberPlan<'_> {
         let needs_no_preparation = !is_up && self.is_last_to_change(prior);
         let preparation = match self.releases(prior.object) {
             Some([before, after]) if !needs_no_preparation => {
-                upgrade::preparation(before, after, membership::cluster_version(observed))
+                upgrade::preparation(before, after, membership::cluster_version(self.cluster))
             }
             _ => Vec::new(),
         };
         let change = self.restart_change(Some(listed), self.may_reconnect(prior));
 
-        let mut steps = self.prepull_image(prior.object, observed);
+        let mut steps = self.prepull_image(prior.object, self.cluster);
         steps.extend(membership::before_restart(&change, listed, &probe, &at_turn, preparation));
         if is_up {
             // etcd reports itself healthy on any data, so check which data it uses before it stops.
@@ -87,7 +86,7 @@ impl MemberPlan<'_> {
             planned.steps.iter().take_while(|step| matches!(step.op, Op::WriteFile { .. }));
         let rollback_start = steps.len() + writes.count();
         steps.extend(planned.steps);
-        let endpoints = membership::all_endpoints(&probe, observed);
+        let endpoints = membership::all_endpoints(&probe, self.cluster);
         if at_turn.has_quorum_with(listed) {
             steps.push(probe.until_restarted(old_release, self.identity()));
         } else {
@@ -118,10 +117,10 @@ impl MemberPlan<'_> {
             self.cluster_fact(None) == ClusterFact::Expired || self.replaces_expired_ca(prior);
         let is_ungated = has_peer_ca && has_expired_ca;
         let mut steps = Vec::new();
-        if !is_ungated && let Some(observed) = self.request.cluster {
+        if !is_ungated {
             // The cluster may have recovered by the time the step runs.
             let change = self.restart_change(None, self.may_reconnect(prior));
-            let endpoints = membership::all_endpoints(&probe, observed);
+            let endpoints = membership::all_endpoints(&probe, self.cluster);
             steps.extend(probe.until_safe_to_restart(&endpoints, &change, None));
         }
         steps.extend(planned.steps);
@@ -168,9 +167,8 @@ impl MemberPlan<'_> {
 
     /// Returns false if so many hosts are unreachable that no setting can bring quorum back.
     fn reaches_quorum_of_hosts(&self) -> bool {
-        let Some(observed) = self.request.cluster else { return true };
-        let Some(running) = observed.running() else { return true };
-        let unreachable = observed.members.values().filter(|member| member.probe.is_none());
+        let Some(running) = self.cluster.running() else { return true };
+        let unreachable = self.cluster.members.values().filter(|member| member.probe.is_none());
         let entries = unreachable.filter_map(|member| member.listed.as_ref());
         let unreachable_voters = entries.filter(|listed| listed.is_voter).count();
         running.voters().saturating_sub(unreachable_voters) >= running.quorum()
@@ -218,7 +216,7 @@ impl MemberPlan<'_> {
     /// Returns true if all other members already run the new minor version, as after a restore that
     /// this member missed. A member that is down then needs no preparation.
     fn is_last_to_change(&self, prior: &Prior<'_>) -> bool {
-        let others = membership::peer_versions(self.request);
+        let others = membership::peer_versions(self.request, self.cluster);
         self.releases(prior.object).is_some_and(|[_, after]| others.all_have_minor_of(after))
     }
 
@@ -228,18 +226,18 @@ impl MemberPlan<'_> {
     /// Callers use this only if the member is down or the cluster does not respond.
     fn check_no_preparation_needed(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
         let Some([before, after]) = self.releases(prior.object) else { return Ok(()) };
-        let Some(observed) = self.request.cluster else { return Ok(()) };
         let preparation =
-            upgrade::preparation(before, after, membership::cluster_version(observed));
+            upgrade::preparation(before, after, membership::cluster_version(self.cluster));
         if preparation.is_empty() || self.is_last_to_change(prior) {
             return Ok(());
         }
-        let existing = observed.members.values().filter_map(|peer| peer.existing.as_ref());
+        let existing = self.cluster.members.values().filter_map(|peer| peer.existing.as_ref());
         let mut versions =
             existing.filter_map(|peer| attrs::text(peer, self.runner.version_attr()));
         let has_begun = versions.any(|other| upgrade::minor_of(other) == upgrade::minor_of(after));
         // With an expired CA, no member can be started as it is. The first one prepared the data.
-        let rejects_queries = matches!(observed.condition, ClusterCondition::QueryFailed { .. });
+        let rejects_queries =
+            matches!(self.cluster.condition, ClusterCondition::QueryFailed { .. });
         if has_begun && rejects_queries {
             return Ok(());
         }
@@ -253,14 +251,14 @@ impl MemberPlan<'_> {
         // A plan for the current version could be refused for the members that have changed.
         let revert_needs_preparation =
             has_begun && !upgrade::preparation(after, before, None).is_empty();
-        let can_revert = observed.running().is_some() || !revert_needs_preparation;
+        let can_revert = self.cluster.running().is_some() || !revert_needs_preparation;
         let refused = if can_revert {
             let version = match release_in(before) {
                 Some(release) => release.to_string(),
                 None => before.to_owned(),
             };
             refused.help(KEEP_VERSION).next(NextStep::IntermediateVersion { version })
-        } else if lacks_data_for_quorum(observed) {
+        } else if lacks_data_for_quorum(self.cluster) {
             refused.help(RESTORE).next(NextStep::Restore)
         } else {
             refused.help(START_MIXED_VERSIONS).next(NextStep::Renew)
@@ -302,7 +300,7 @@ impl MemberPlan<'_> {
             health_url: member::health_url(&self.member),
             as_peer: self.as_peer(),
             data_dir: self.member.data_dir.clone(),
-            peers: membership::serving_peers(self.request.cluster, &self.member.name),
+            peers: membership::serving_peers(self.cluster, &self.member.name),
         })
     }
 }

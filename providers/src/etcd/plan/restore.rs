@@ -1,6 +1,6 @@
 //! Plans the member that a restore starts, and a member on the host of a former member.
 
-use quorate_engine::quorum::ClusterCondition;
+use quorate_engine::quorum::{ClusterCondition, ObservedCluster};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 
@@ -12,8 +12,10 @@ use crate::etcd_api::membership::Change;
 use crate::host::files;
 
 /// Returns the member that may run on a planned member's host until a restore stops it.
-pub(super) fn previous_member<'r>(request: &PlanRequest<'r>) -> Option<&'r Value> {
-    let cluster = request.cluster?;
+pub(super) fn previous_member<'r>(
+    request: &PlanRequest<'_>,
+    cluster: &'r ObservedCluster,
+) -> Option<&'r Value> {
     if cluster.condition != ClusterCondition::Restoring {
         return None;
     }

@@ -67,17 +67,15 @@ impl MemberPlan<'_> {
 
     /// Decides what happens to data in the directory of a new member.
     fn set_aside_found_data(&self, case: Case) -> Result<Vec<Step>, Refusal> {
-        match self.request.cluster {
-            // The owner of the data is unknown until the members have been queried.
-            None if !files::is_simulated(self.wanted) => Ok(Vec::new()),
-            // The cluster runs without this data, and the member gets a new copy.
-            Some(observed) if case == Case::Join && !self.is_listed_or_responding(observed) => {
-                Ok(self.set_aside_data_dirs("existing data"))
-            }
-            // The data may be the member's own, from an interrupted run.
-            _ if self.request.in_flight => Ok(Vec::new()),
-            _ => Err(data_dir::in_use(self.host, &self.member.data_dir)),
+        // The cluster runs without this data, and the member gets a new copy.
+        if case == Case::Join && !self.is_listed_or_responding(self.cluster) {
+            return Ok(self.set_aside_data_dirs("existing data"));
         }
+        // The data may be the member's own, from an interrupted run.
+        if self.request.in_flight {
+            return Ok(Vec::new());
+        }
+        Err(data_dir::in_use(self.host, &self.member.data_dir))
     }
 
     /// Sets aside any data in the new location of a relocated member. That location was not
@@ -113,15 +111,14 @@ impl MemberPlan<'_> {
     /// Rejects a new data directory for a member that holds the only copy of the data. Data is
     /// never moved: the member leaves, and rejoins empty to copy it from another voter.
     pub(super) fn check_data_is_replicated(&self, prior: &Prior<'_>) -> Result<(), Refusal> {
-        let Some(observed) = self.request.cluster else { return Ok(()) };
-        let Some(running) = observed.running() else { return Ok(()) };
+        let Some(running) = self.cluster.running() else { return Ok(()) };
         let old = &prior.data_dir;
         let new = &self.member.data_dir;
         if old == new {
             return Ok(());
         }
         // Another voter has a copy, or gets one by joining in this plan.
-        let configured = observed.members.values().filter_map(|peer| peer.configured.as_ref());
+        let configured = self.cluster.members.values().filter_map(|peer| peer.configured.as_ref());
         let configured_voters = configured.filter(|object| !member::is_learner(object)).count();
         if running.voters() > 1 || configured_voters > 1 {
             return Ok(());

@@ -2,15 +2,11 @@
 
 use super::{MemberPlan, Prior};
 use crate::etcd::spec::flags::{EtcdMember, StartupLimit};
-use crate::host::files;
 
 impl MemberPlan<'_> {
-    /// Sets the limit for a manifest that Quorate writes. A simulated host runs no kubelet, and
-    /// gets exactly kubeadm's manifest.
+    /// Sets the limit for a manifest that Quorate writes.
     pub(super) fn extend_startup_limit(&mut self) {
-        if !files::is_simulated(self.wanted) {
-            self.member.startup_limit = StartupLimit::Extended;
-        }
+        self.member.startup_limit = StartupLimit::Extended;
     }
 
     /// Keeps kubeadm's limit if nothing else in the member's manifest changes. The limit matters

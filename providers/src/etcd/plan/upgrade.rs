@@ -62,10 +62,8 @@ fn verdict(old: EtcdRelease, new: EtcdRelease) -> Verdict {
 
 /// The versions of the other members, which determine whether a member can be downgraded.
 pub(crate) enum PeerVersions {
-    /// The members have not been queried yet.
-    NotQueried,
-    /// No other member can be asked or can prepare a downgrade, as on simulated hosts.
-    Directories,
+    /// The member starts outside any plan, so no other member prepares a downgrade.
+    Alone,
     /// The releases of the reachable members, and the cluster version if they report it.
     Running { releases: Vec<EtcdRelease>, cluster: Option<Minor> },
 }
@@ -140,9 +138,6 @@ pub(crate) fn check(
     match verdict {
         Verdict::Safe => Ok(None),
         Verdict::Risky(first) => Ok(Some(risky(runner, old, new, first))),
-        // The second planning pass decides. The member may have been removed, in which case it
-        // rejoins without its data.
-        _ if matches!(others, PeerVersions::NotQueried) => Ok(None),
         Verdict::RequiresFirst(first) => refused(
             "Intermediate etcd upgrade required",
             format!("Upgrading directly from etcd {old} to {new} may lose cluster members."),
@@ -349,7 +344,7 @@ mod tests {
         {
             let files = crate::modules::builtin_modules()[module];
             let variables: String = files.iter().map(|(_, text)| *text).collect();
-            let check = |old| super::check(runner, old, "3.6.17", &PeerVersions::Directories);
+            let check = |old| super::check(runner, old, "3.6.17", &PeerVersions::Alone);
             let refused = check("3.4.23").unwrap_err();
             let risky = check("3.5.24").unwrap();
             for help in [refused.diagnostic.help.unwrap(), risky.unwrap().help.unwrap()] {
@@ -410,7 +405,7 @@ mod tests {
         assert_eq!(check(new, old, &run(5, Some((3, 4)))).unwrap(), None);
         assert_eq!(preparation(new, old, Some((3, 4))), []);
         assert!(check(new, old, &run(4, Some((3, 5)))).is_err());
-        assert!(check("x/etcd:3.6.4-0", new, &PeerVersions::Directories).is_err());
+        assert!(check("x/etcd:3.6.4-0", new, &PeerVersions::Alone).is_err());
         assert_eq!(preparation(new, old, None), [Change::EnableDowngrade { to: "3.4".to_owned() }]);
         assert_eq!(preparation(old, new, None), []);
         let for_next = [Change::PersistVoters];

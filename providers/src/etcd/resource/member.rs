@@ -24,7 +24,7 @@ use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::former_member::FormerMember;
 use crate::etcd::topology::{exchange, expected, probe, routes};
-use crate::etcd::{activity, plan, wait};
+use crate::etcd::{activity, files_only, plan, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::import_id;
@@ -57,7 +57,7 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
     let path = member::data_dir(prior)?;
     let mut steps = until_next_dirs_are_mounted(request).unwrap_or_default();
     steps.extend(membership::leave(request));
-    if request.is_bootstrapping && !request.is_destroy && !files::is_simulated(prior) {
+    if request.is_bootstrapping && !request.is_destroy {
         steps
             .extend(probe::ask_for_metrics(prior).map(|ask| wait::only_without_quorum(&name, ask)));
     }
@@ -84,6 +84,9 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
 /// # Errors
 /// The member's host, name or data directory is unknown.
 fn retirement(runner: &dyn Runner, former: &Value) -> Result<Vec<Step>, Refusal> {
+    if files::is_simulated(former) {
+        return files_only::removal(runner, former);
+    }
     let host = attrs::host(former)?;
     let name = member::name(former)?;
     let mut steps = Vec::new();
@@ -239,14 +242,20 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        plan::plan(&self.runner, &self.schema, request)
+        if files::is_simulated(request.proposed) {
+            return files_only::plan(&self.runner, &self.schema, request);
+        }
+        plan::plan(&self.runner, &self.schema, request, request.cluster_of_member()?)
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
+        if files::is_simulated(request.prior) {
+            return files_only::removal(&self.runner, request.prior).unwrap_or_default();
+        }
         // If the address is sealed in the state, the member's cluster is unknown, and that cluster
         // may depend on it.
         let cluster_attrs = [Names::<Inputs>::address, Names::<Inputs>::cluster];
-        let is_cluster_known = request.leaves.is_some() || files::is_simulated(request.prior);
+        let is_cluster_known = request.leaves.is_some();
         if !is_cluster_known && attrs::any_unknown(request.prior, &cluster_attrs) {
             return Vec::new();
         }
@@ -367,9 +376,6 @@ fn probe_member(
     let Some(at) = probe::location(attrs) else { return (ProbeResult::NoData, Vec::new()) };
     let size = runner::initial_size(runner, attrs);
     let (result, state) = probe::read(&with_health_url(runner, attrs), &at, size, ask);
-    if files::is_simulated(attrs) {
-        return (result, Vec::new());
-    }
     let log = runner.log(attrs).ok().map(probe::recent).map(|query| (query.clone(), ask(query)));
     // A running process may still be starting.
     let has_exited = state.is_stopped && matches!(result, ProbeResult::Down(_));

@@ -132,10 +132,9 @@ impl ClusterToRestore {
     /// Takes the members as a plan has read them: with their secrets, and with the current
     /// connections to their machines. Returns true if a connection differs from the state's.
     pub(super) fn refresh(&mut self, observed: &Observed) -> bool {
-        let Some(observed_members) = &observed.members else { return false };
         let mut has_moved = false;
         for member in &mut self.managed.members {
-            let Some(read) = observed_members.get(&member.addr) else { continue };
+            let Some(read) = observed.members.get(&member.addr) else { continue };
             let Some(refreshed) = known(&member.addr, read.recorded.as_ref(), read) else {
                 continue;
             };

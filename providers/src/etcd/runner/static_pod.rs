@@ -157,19 +157,17 @@ impl Runner for Kubelet {
     fn stop(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
         let mut steps = interface::remove_files(self, object, host)?;
         steps.extend(test_pod::remove_leftover(object, host));
-        if !files::is_simulated(object) {
-            let name = member::name(object)?;
-            let data_dir = member::data_dir(object)?;
-            let mut arguments = self.arguments(object);
-            arguments.retain(|word| identifies_member(word));
-            if arguments.is_empty() {
-                arguments = vec![format!("--name={name}"), format!("--data-dir={data_dir}")];
-            }
-            // A pod outlives its kubelet and its runtime, and then ignores its manifest.
-            let locked = format!("{data_dir}/member/snap/db");
-            steps.push(Step::on(host, Op::StopOrphan { locked, older_than: None }));
-            steps.push(wait::until_exited(host, &name, arguments));
+        let name = member::name(object)?;
+        let data_dir = member::data_dir(object)?;
+        let mut arguments = self.arguments(object);
+        arguments.retain(|word| identifies_member(word));
+        if arguments.is_empty() {
+            arguments = vec![format!("--name={name}"), format!("--data-dir={data_dir}")];
         }
+        // A pod outlives its kubelet and its runtime, and then ignores its manifest.
+        let locked = format!("{data_dir}/member/snap/db");
+        steps.push(Step::on(host, Op::StopOrphan { locked, older_than: None }));
+        steps.push(wait::until_exited(host, &name, arguments));
         Ok(steps)
     }
 

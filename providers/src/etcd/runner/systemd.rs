@@ -313,7 +313,7 @@ impl Runner for Systemd {
     ) -> Result<Vec<Step>, Refusal> {
         let user = user(object)?;
         let has_owner = user_of(prior).as_ref() == Some(&user);
-        if has_owner || files::is_simulated(object) {
+        if has_owner {
             return Ok(Vec::new());
         }
         // The member must not write while its data changes owner.
@@ -342,9 +342,6 @@ impl Runner for Systemd {
         let name = unit_name(object)?;
         let verb = |verb| unit::unit(host, &name, verb);
         let files = interface::remove_files(self, object, host)?;
-        if files::is_simulated(object) {
-            return Ok(files);
-        }
         let end = vec![verb(UnitVerb::Stop), verb(UnitVerb::Disable)];
         let guard = bootstrap_guard::remove(object, host);
         Ok([end, files, guard, vec![Step::on(host, Op::DaemonReload)]].concat())

@@ -13,7 +13,6 @@ use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas, LoadedPeerCas};
 use crate::etcd::topology::probe;
-use crate::host::files::is_simulated;
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::kubeadm::UsedEtcd;
 use crate::transport::path::parent;
@@ -28,7 +27,7 @@ pub(super) struct Process<'p> {
     pub current: Option<Setup<'p>>,
     /// How the process runs after the plan. `None` if it is removed.
     pub planned: Option<Setup<'p>>,
-    /// Whether the process runs now. A member that was not probed counts as down if its cluster
+    /// Whether the process runs now. An unreachable member counts as down if its cluster
     /// runs, and is `None` otherwise.
     pub is_running: Option<bool>,
 }
@@ -272,9 +271,6 @@ impl<'p> Process<'p> {
 fn has_lost_data(member: &ScheduledObject<'_>, probe: Option<&ProbeResult>) -> bool {
     let Some(before) = member.before else { return false };
     if matches!(Lifecycle::of(before).data(), None | Some(Data::Present)) {
-        return false;
-    }
-    if is_simulated(before) {
         return false;
     }
     // The probe may find data that the refresh did not, as on a disk that is not mounted.

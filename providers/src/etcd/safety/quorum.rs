@@ -14,11 +14,7 @@ use super::refusals;
 /// Refuses a schedule in which two members that are up could stop at the same time. The planner has
 /// checked quorum for one stop at a time, so a violation is a bug in Quorate.
 pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
-    let running = model.observed.running()?;
-    // Members on simulated hosts have no cluster ID, and no process to stop.
-    if running.id.is_empty() {
-        return None;
-    }
+    model.observed.running()?;
     // A cluster that is destroyed needs no quorum.
     if !model.remains() {
         return None;

@@ -150,10 +150,6 @@ impl Rollout<'_> {
     /// Returns the running cluster, if it has quorum and a member that can be queried.
     fn cluster_with_quorum(&self) -> Option<&Cluster> {
         let running = self.model.observed.running()?;
-        // Members on simulated hosts have no cluster ID, and no process to query.
-        if running.id.is_empty() {
-            return None;
-        }
         let has_quorum = running.voters_up() >= running.quorum();
         let can_be_queried = self.serving().next().is_some();
         (has_quorum && can_be_queried).then_some(running)

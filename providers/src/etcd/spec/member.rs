@@ -182,10 +182,12 @@ pub(crate) fn resolve(config: &Value, proposed: &Value) -> Result<Value, Refusal
 
 /// Gives a new static pod without a configured version the oldest version in its cluster, so that
 /// its own kubelet does not choose another etcd.
-pub(crate) fn with_cluster_version(proposed: &Value, cluster: Option<&ObservedCluster>) -> Value {
+pub(crate) fn with_cluster_version(proposed: &Value, cluster: &ObservedCluster) -> Value {
     let is_open = attrs::any_unknown(proposed, &[Names::<Inputs>::kubernetes_version]);
-    let deciding_cluster = if is_open { cluster } else { None };
-    let members = deciding_cluster.into_iter().flat_map(|cluster| cluster.members.values());
+    if !is_open {
+        return proposed.clone();
+    }
+    let members = cluster.members.values();
     let versions =
         members.filter_map(|member| Inputs::of(member.existing.as_ref()?).kubernetes_version());
     let oldest = versions.min_by_key(|text| kubernetes(text).ok().map(KubernetesVersion::minor));

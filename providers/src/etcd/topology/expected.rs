@@ -8,10 +8,8 @@ use quorate_engine::value::{Text, Value};
 use super::probe;
 use crate::attrs;
 use crate::etcd::runner;
-use crate::etcd::spec::data_dir::Data;
-use crate::etcd::spec::member::{self, Lifecycle};
+use crate::etcd::spec::member;
 use crate::etcd::spec::version::{EtcdRelease, release_in};
-use crate::host::files;
 
 /// Stands for an ID that the state does not have.
 const UNKNOWN_ID: &str = "unknown";
@@ -19,10 +17,6 @@ const UNKNOWN_ID: &str = "unknown";
 /// Returns the probe result of `member`, if all recorded members of `cluster` are healthy.
 pub(crate) fn probe_result(member: &ObservedMember, cluster: &ObservedCluster) -> ProbeResult {
     let Some(object) = &member.existing else { return ProbeResult::NoData };
-    if files::is_simulated(object) {
-        let has_data = Lifecycle::of(object).data() == Some(Data::Present);
-        return if has_data { ProbeResult::Simulated } else { ProbeResult::NoData };
-    }
     let Some(entry) = list_entry(member) else { return ProbeResult::NoData };
     let members: Vec<ViewedMember> = cluster.members.values().filter_map(list_entry).collect();
     let objects = cluster.members.values().filter_map(|peer| peer.existing.as_ref());

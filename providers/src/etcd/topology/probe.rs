@@ -69,7 +69,7 @@ pub(crate) fn read(
     ask: &mut exchange::Ask<'_>,
 ) -> (ProbeResult, MemberState) {
     let evidence = Evidence::read(object, location, ask);
-    let result = evidence.conclude(files::is_simulated(object), initial_size);
+    let result = evidence.conclude(initial_size);
     (result, evidence.state)
 }
 
@@ -108,7 +108,7 @@ impl Evidence {
     }
 
     /// Decides the member's condition. Each case relies on the earlier ones not applying.
-    fn conclude(&self, is_simulated: bool, initial_size: Option<usize>) -> ProbeResult {
+    fn conclude(&self, initial_size: Option<usize>) -> ProbeResult {
         let metrics = self.metrics.as_ref();
         let why = match self.state.api.view() {
             Ok(view) => {
@@ -123,9 +123,6 @@ impl Evidence {
         }
         if !self.state.has_data {
             return ProbeResult::NoData;
-        }
-        if is_simulated {
-            return ProbeResult::Simulated;
         }
         // A start without data leaves a `member` directory behind, which holds nothing.
         if self.has_empty_data && self.is_silent() {

@@ -14,7 +14,7 @@ use super::desired::Desired;
 use super::optional_inputs::Restriction;
 
 /// The number of rows in `docs/reference/members.md`.
-const MEMBER_ROWS: usize = 21;
+const MEMBER_ROWS: usize = 19;
 
 static COUNTS: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
 

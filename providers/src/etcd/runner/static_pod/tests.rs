@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::quorum::{
-    Cluster, ClusterCondition, Member, MemberChangeKind, ObservedCluster, ObservedMember as Known,
-    ProbeResult,
+    Cluster, ClusterCondition, Member, MemberChangeKind, MemberView, ObservedCluster,
+    ObservedMember as Known, ProbeResult,
 };
 use quorate_engine::resource::{DestroyRequest, Planned, Resource as _, Seen, WaitStatus};
 use quorate_engine::value::{Text, Type};
@@ -61,6 +61,21 @@ fn seen(object: &Value, manifest: Reply, data: Reply) -> Value {
     }
 }
 
+fn responding(index: usize) -> ProbeResult {
+    ProbeResult::Responding(MemberView {
+        cluster_id: "c".into(),
+        member_id: format!("a{index}").into(),
+        version: "3.5.12".into(),
+        cluster_version: "3.5".into(),
+        downgrade: None,
+        leader: Some("a1".into()),
+        is_healthy: true,
+        members: Vec::new(),
+        revision: 0,
+        db_size: 0,
+    })
+}
+
 /// A three-member cluster in which `up` marks the reachable members. The second is the leader.
 fn running(up: [bool; 3]) -> ObservedCluster {
     let member = |(index, healthy): (usize, bool)| Member {
@@ -80,7 +95,7 @@ fn running(up: [bool; 3]) -> ObservedCluster {
         let name = format!("infra{index}");
         let attrs = but(&created(), [("name", name.as_str().into()), ("host", host_value(&name))]);
         let addr: InstanceAddr = format!("etcd_static_pod.m[\"{name}\"]").parse().unwrap();
-        let heard = if up[index] { ProbeResult::Simulated } else { ProbeResult::Down(None) };
+        let heard = if up[index] { responding(index) } else { ProbeResult::Down(None) };
         (
             addr,
             Known {
@@ -226,7 +241,13 @@ fn change_is_gated_on_quorum_and_health() {
     let by_hand = GOLDEN.replace("3.5.12-0", "3.5.10-0");
     let drifted = seen(&created, file_reply(by_hand.as_bytes(), 0o600), directory(1));
     assert_eq!(attrs::text(&drifted, "image"), Some("registry.k8s.io/etcd:3.5.10-0"));
-    let lines = step_lines(&config(), &drifted);
+    let mut cluster = running([true; 3]);
+    for member in cluster.members.values_mut() {
+        if let Some(ProbeResult::Responding(view)) = &mut member.probe {
+            view.version = "3.5.10".into();
+        }
+    }
+    let lines = lines(&plan_in(&cluster, &config(), Some(&drifted)).unwrap().steps);
     assert_eq!(lines[0], "pull registry.k8s.io/etcd:3.5.12-0 if not present");
     assert_eq!(lines[1..5], GATED[..4]);
     assert!(
