@@ -64,7 +64,7 @@ jobs:
           echo "CC_$(uname -m)_unknown_linux_musl=musl-gcc" >>"$GITHUB_ENV"
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal --target "$RUST_TARGET"
       - run: ./package "$RUST_TARGET"
-      - name: Create a simulated cluster with the packaged binary
+      - name: Write a cluster's files with the packaged binary
         run: |
           tar -xzf target/package/*.tar.gz --strip-components=1 -C "$RUNNER_TEMP"
           quorate() { "$RUNNER_TEMP/bin/quorate" -C examples/quickstart "$@"; }

@@ -272,7 +272,7 @@ async fn complete(bench: &Bench, hcl: &str, goal: Goal) {
     assert!(outcome.unwrap().is_complete());
 }
 
-/// Runs a scenario that may fail. A simulated crash drops the run immediately.
+/// Runs a scenario that may fail. An injected crash drops the run immediately.
 async fn run_with_fault(bench: &Bench, disk: &FaultyDisk, scenario: &Scenario) {
     let death = async {
         while !disk.is_dead() {

@@ -1,4 +1,4 @@
-# A simulated three-member etcd cluster that needs no hosts.
+# The files of a three-member etcd cluster, which need no hosts.
 # `quorate apply` writes the files of each member to a directory under hosts/.
 
 module "etcd" {

@@ -10,7 +10,7 @@ output "endpoints_csv" {
 
 output "cluster_id" {
   value       = etcd_cluster.this.cluster_id
-  description = "The etcd cluster ID. Null for simulated hosts (the directory transport)."
+  description = "The etcd cluster ID. Null for directory hosts."
 }
 
 output "ca" {

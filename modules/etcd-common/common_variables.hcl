@@ -153,7 +153,7 @@ variable "hosts" {
 variable "transport" {
   type        = string
   default     = "ssh"
-  description = "How to reach the hosts: ssh, or directory for simulated hosts in local directories."
+  description = "How to reach the hosts: ssh, or directory to only write their files to local directories."
 }
 
 variable "root_dir" {

@@ -14,7 +14,7 @@ locals {
   ]...)
 }
 
-# A simulated host reports no architecture.
+# A directory host reports no architecture.
 data "etcd_release" "member" {
   for_each = local.release_members
 

@@ -176,7 +176,7 @@ impl<'a> PlanCase<'a> {
             condition: ClusterCondition::Down(Vec::new()),
             ..ObservedCluster::default()
         });
-        if crate::host::files::is_simulated(self.proposed) {
+        if crate::host::files::is_on_directory_host(self.proposed) {
             return None;
         }
         Some(if self.prior.is_some() { &STOPPED } else { &NEW })

@@ -115,7 +115,7 @@ async fn query_members(
 ) -> Condition {
     let registry = registry();
     let mut members = MemberHost::all(state, &registry);
-    members.retain(|member| changed.contains(&member.host) && !member.is_simulated);
+    members.retain(|member| changed.contains(&member.host) && !member.is_on_directory_host);
     if members.is_empty() {
         return Condition::default();
     }

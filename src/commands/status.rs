@@ -31,7 +31,7 @@ use crate::view::status::{
 };
 use crate::{backend, signing};
 
-const SIMULATED: &str = "These hosts are simulated in local directories, so no etcd is running.\n\
+const FILES_ONLY: &str = "These hosts are local directories, so no etcd is running.\n\
                          To see a real cluster in local containers, run ./demo in Quorate's repository.";
 
 /// Arguments of `status`.
@@ -73,9 +73,9 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     if args.host.is_none() {
         old_key = signing::old_key_warning(&*backend::of_dir(context)?)?;
     }
-    if !args.json && hosts.iter().all(|host| host.is_simulated) {
+    if !args.json && hosts.iter().all(|host| host.is_on_directory_host) {
         context.diagnostics.extend_with(old_key);
-        context.ui.page().prose(SIMULATED)?;
+        context.ui.page().prose(FILES_ONLY)?;
         return Ok(Exit::Success);
     }
     let now = now();

@@ -9,7 +9,7 @@ const APPLY: &str = "apply -auto-approve";
 const PREPARE: &str = "state reseal -prepare";
 const IS_CONVERGED: &str = "plan -detailed-exitcode";
 
-/// A simulated host, and both kinds of secret.
+/// A directory host, and both kinds of secret.
 const CA: &str = r#"
 data "host" "a" { root = "hosts/a" }
 resource "pki_ca" "ca" { common_name = "ca" }

@@ -18,7 +18,7 @@ resource "host_file" "a" {
 }
 "#;
 
-/// Returns a machine that has applied a configuration with a file on a simulated host.
+/// Returns a machine that has applied a configuration with a file on a directory host.
 fn applied(gitlab: &Gitlab) -> Machine {
     let machine = gitlab.machine(1);
     fs::write(machine.file("file.hcl"), FILE).unwrap();

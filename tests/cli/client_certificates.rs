@@ -1,4 +1,4 @@
-//! `quorate cert issue` on simulated clusters. OpenSSL checks the certificates.
+//! `quorate cert issue` on directory hosts. OpenSSL checks the certificates.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

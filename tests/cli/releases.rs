@@ -20,7 +20,7 @@ const IS_CONVERGED: &str = "quorate plan -detailed-exitcode";
 const ARCHIVE: &str = "/v3.6.17/etcd-v3.6.17-linux-amd64.tar.gz";
 const SUMS: &str = "/v3.6.17/SHA256SUMS";
 
-/// Three simulated hosts, of which the last is arm64.
+/// Three directory hosts, of which the last is arm64.
 const CONFIGURATION: &str = r#"
 data "host" "all" {
   for_each = toset(["a", "b", "c"])

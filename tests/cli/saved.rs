@@ -11,7 +11,7 @@ const CONFIGURATION: &str = include_str!("configs/saved.hcl");
 const SECRET: &str = "swordfish-99";
 const OTHER_SECRET: &str = "hunter-2000\n";
 
-/// Returns a workspace with a simulated host, input files and an identity.
+/// Returns a workspace with a directory host, input files and an identity.
 fn workspace() -> Workspace {
     let workspace = Workspace(tempfile::tempdir().unwrap());
     fs::create_dir_all(path(&workspace, "hosts/a")).unwrap();

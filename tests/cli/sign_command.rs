@@ -1,4 +1,4 @@
-//! A CA with a `sign_command`, on simulated clusters. OpenSSL is the signer.
+//! A CA with a `sign_command`, on directory hosts. OpenSSL is the signer.
 
 use std::fs;
 use std::io::Read as _;

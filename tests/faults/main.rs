@@ -1,6 +1,6 @@
 //! Tests the binary under crashes, concurrency and tracing: nothing is lost, repeated or leaked.
 //!
-//! Hosts are simulated in local directories. Set the number of killed runs with `QUORATE_KILLS=300
+//! Hosts are local directories. Set the number of killed runs with `QUORATE_KILLS=300
 //! cargo test --test faults`.
 #![allow(clippy::print_stdout, reason = "statistics are shown with --nocapture")]
 // Test helpers may panic too.

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Sets up a copy of examples/gitops in $work/desk, with simulated hosts and an S3 server for the
+# Sets up a copy of examples/gitops in $work/desk, with directory hosts and an S3 server for the
 # states. $1 is the binary. The desk is an operator's checkout, and also the jobs' origin.
 here=$(cd "$(dirname "$0")" && pwd)
 work=$(mktemp -d)

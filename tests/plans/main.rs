@@ -16,7 +16,7 @@ use std::process::Command;
 
 use regex::Regex;
 
-/// A directory with a configuration, its state and its simulated hosts.
+/// A directory with a configuration, its state and its directory hosts.
 pub struct Directory(tempfile::TempDir);
 
 impl Directory {

@@ -175,7 +175,7 @@ fn json_summary_has_the_kind_of_each_change() {
 }
 
 #[test]
-fn status_of_simulated_hosts_points_to_the_demo() {
+fn status_of_directory_hosts_points_to_the_demo() {
     let status = Directory::applied(&module("etcd", "")).quorate(&["status"]);
     assert!(status.contains("./demo") && !status.contains("unreachable"), "{status}");
 }

@@ -24,7 +24,7 @@ impl ManagedHost {
         self.host
     }
 
-    /// True for a simulated host in a local directory: nothing runs, and the user owns all files.
+    /// True for a directory host: nothing runs, and the user owns all files.
     pub fn is_dir(&self) -> bool {
         text(&self.value, "transport") == Some(Transport::Directory.as_str())
     }

@@ -37,7 +37,7 @@ attributes! {
         /// The name shown in plans and messages. Defaults to the address, or to the last component
         /// of `root`.
         defaulted name: Given<Option<String>>,
-        /// How to reach the host: `ssh`, `directory` (a simulated host in a local directory) or
+        /// How to reach the host: `ssh`, `directory` (a local directory that only gets files) or
         /// `local` (this machine). Defaults to `directory` if `root` is set, otherwise `ssh`.
         defaulted transport: Given<Option<String>>,
         /// The address of the host, or a host alias from `~/.ssh/config`.
@@ -154,8 +154,11 @@ impl DataSource for HostData {
     /// Returns the connection settings. The facts stay unknown until the host is queried.
     fn unread(&self, config: &Value) -> Value {
         let Some(connection) = connection(config) else { return config.clone() };
-        let is_simulated = connection.transport == Transport::Directory;
-        attrs::with(config, connection.attrs().into_iter().chain([Facts::staging(is_simulated)]))
+        let is_on_directory_host = connection.transport == Transport::Directory;
+        attrs::with(
+            config,
+            connection.attrs().into_iter().chain([Facts::staging(is_on_directory_host)]),
+        )
     }
 
     fn read(
@@ -188,7 +191,7 @@ impl DataSource for HostData {
     fn expected(&self, config: &Value, host: ExpectedHost<'_>) -> Value {
         let unread = self.unread(config);
         let Some(connection) = connection(config) else { return unread };
-        // A simulated host reports no facts, so its result is certain.
+        // A directory host reports no facts, so its result is certain.
         if connection.transport == Transport::Directory {
             return self.read(config, &[Reply::Absent], &(0..=0)).unwrap_or(unread);
         }

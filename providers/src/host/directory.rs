@@ -212,7 +212,7 @@ mod tests {
         assert!(replaces("path"));
     }
 
-    /// Returns a simulated host with a pre-existing, unmanaged directory.
+    /// Returns a directory host with a pre-existing, unmanaged directory.
     fn with_unmanaged_directory() -> tempfile::TempDir {
         use std::os::unix::fs::PermissionsExt as _;
         let root = tempfile::tempdir().unwrap();

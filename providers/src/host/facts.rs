@@ -43,7 +43,7 @@ attributes! {
         /// How far the host's clock is ahead of this machine's, in milliseconds, rounded to whole
         /// minutes.
         computed clock_offset_ms: Option<i64>,
-        /// True for a simulated host in a local directory, where nothing runs.
+        /// True for a directory host, where nothing runs.
         computed staging: Option<bool>,
     }
 }

@@ -125,8 +125,8 @@ fn known(object: &Value) -> BTreeMap<String, FileFacts> {
     Files::of(object).files().unwrap_or_default()
 }
 
-/// True if the object is on a simulated host.
-pub(crate) fn is_simulated(object: &Value) -> bool {
+/// True if the object is on a directory host.
+pub(crate) fn is_on_directory_host(object: &Value) -> bool {
     Place::of(object).host().is_some_and(|host| host.is_dir())
 }
 
@@ -180,9 +180,9 @@ pub(crate) fn seen_files<'a>(
     answers: impl IntoIterator<Item = (&'a str, Option<&'a Reply>)>,
 ) -> Value {
     let known = known(object);
-    let is_simulated = is_simulated(object);
-    // On a simulated host, all files belong to the user who runs Quorate.
-    let simulated_owner = |path: &str| {
+    let is_on_directory_host = is_on_directory_host(object);
+    // On a directory host, all files belong to the user who runs Quorate.
+    let local_owner = |path: &str| {
         let owner = known.get(path).map(|file| &file.owner).filter(|owner| !owner.is_empty());
         owner.map_or_else(|| ROOT.to_owned(), String::clone)
     };
@@ -190,8 +190,8 @@ pub(crate) fn seen_files<'a>(
         let Some(Reply::File(FileReply { mode, owner, group, sha256, .. })) = reply else {
             return None;
         };
-        let owner = if is_simulated {
-            simulated_owner(path)
+        let owner = if is_on_directory_host {
+            local_owner(path)
         } else {
             format!("{}:{}", owner.name, group.name)
         };

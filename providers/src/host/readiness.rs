@@ -2,7 +2,7 @@
 //!
 //! All problems of a host are reported together, before the first step. They are errors for a new
 //! object, and warnings for a running one, which might not survive a restart. Unknown facts never
-//! cause a problem, because simulated hosts have no facts.
+//! cause a problem, because directory hosts have no facts.
 
 use std::net::SocketAddr;
 

@@ -60,8 +60,8 @@ impl Resource for HostSystemUser {
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        let is_simulated = User::read(attrs).is_ok_and(|user| user.host.is_dir());
-        if is_simulated || matches!(replies, [Reply::Value(_)]) {
+        let is_on_directory_host = User::read(attrs).is_ok_and(|user| user.host.is_dir());
+        if is_on_directory_host || matches!(replies, [Reply::Value(_)]) {
             Seen::Present(attrs.clone())
         } else {
             Seen::Absent
@@ -99,7 +99,7 @@ mod tests {
         let existing = PlanCase::of(&config).proposed(&config).found(&config);
         assert_eq!(HostSystemUser.plan(&existing.request()).unwrap().steps, []);
         assert_eq!(HostSystemUser.destroy(&DestroyRequest::of(&config)), []);
-        let simulated = but(&config, [("host", directory_host_value("infra0"))]);
-        assert_eq!(plan(&HostSystemUser, &simulated, None).unwrap().steps, []);
+        let in_directory = but(&config, [("host", directory_host_value("infra0"))]);
+        assert_eq!(plan(&HostSystemUser, &in_directory, None).unwrap().steps, []);
     }
 }

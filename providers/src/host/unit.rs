@@ -95,7 +95,7 @@ impl Resource for SystemdService {
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let unit = match replies.first() {
             Some(Reply::Unit(unit)) => unit,
-            None if files::is_simulated(attrs) => return Seen::Present(attrs.clone()),
+            None if files::is_on_directory_host(attrs) => return Seen::Present(attrs.clone()),
             _ => return Seen::Absent,
         };
         let loaded = Unit::loaded(!unit.needs_reload);

@@ -303,7 +303,7 @@ pub(super) fn declared_settings(
     })
 }
 
-/// Returns the nodes to query, without simulated hosts.
+/// Returns the nodes to query, without directory hosts.
 pub(super) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
     let nodes =
         ControlPlaneAttrs::of(object).queried().or_else(|| ControlPlaneAttrs::of(object).nodes());

@@ -458,7 +458,7 @@ impl ControlPlane {
 }
 
 impl UsedEtcd {
-    /// Returns the control plane nodes, excluding simulated hosts.
+    /// Returns the control plane nodes, excluding directory hosts.
     pub(super) fn real_nodes(&self) -> impl Iterator<Item = (&String, &ControlPlane)> {
         self.control_planes.iter().filter(|(_, node)| !node.host.is_dir())
     }

@@ -85,7 +85,7 @@ impl Resource for KubeadmJoin {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let has_kubeconfig = matches!(replies, [Reply::File(_)]);
-        if has_kubeconfig || files::is_simulated(attrs) {
+        if has_kubeconfig || files::is_on_directory_host(attrs) {
             Seen::Present(SCHEMA.without_write_only(attrs.clone()))
         } else {
             Seen::Absent
@@ -109,7 +109,7 @@ impl Resource for KubeadmJoin {
             }
             return Ok(planned);
         }
-        // Nothing runs on a simulated host.
+        // Nothing runs on a directory host.
         if node.host.is_dir() {
             return Ok(planned);
         }
@@ -144,7 +144,7 @@ impl Resource for KubeadmJoin {
     /// certificates and data of an etcd member on the same host.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Ok(node) = Node::read(request.prior) else { return Vec::new() };
-        // Nothing runs on a simulated host.
+        // Nothing runs on a directory host.
         if node.host.is_dir() {
             return Vec::new();
         }

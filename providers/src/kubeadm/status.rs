@@ -67,7 +67,7 @@ pub enum Readiness {
 }
 
 impl Kubernetes {
-    /// Returns the clusters in the state, without simulated hosts. No node has been queried yet.
+    /// Returns the clusters in the state, without directory hosts. No node has been queried yet.
     pub fn all(state: &State, registry: &Registry) -> Vec<Kubernetes> {
         let mut by_module: BTreeMap<&ModuleInstance, Kubernetes> = BTreeMap::new();
         for (addr, stored) in &state.objects {

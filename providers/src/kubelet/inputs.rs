@@ -47,7 +47,7 @@ attributes! {
         computed drop_in: Given<Option<String>>,
         /// The content of the kubelet configuration file.
         computed config: Given<Option<String>>,
-        /// The state of the kubelet unit. Null for a simulated host.
+        /// The state of the kubelet unit. Null for a directory host.
         computed unit: Option<String>,
     }
 }
@@ -181,7 +181,7 @@ fn as_url(socket: &str) -> String {
 
 fn no_kubelet(proposed: &Value) -> Refusal {
     let help = if Inputs::of(proposed).host().is_some_and(|host| host.is_dir()) {
-        "Set `kubernetes_version`, because a simulated host has no kubelet."
+        "Set `kubernetes_version`, because a directory host has no kubelet."
     } else {
         "Install the kubelet on the host, or set `kubernetes_version`."
     };

@@ -23,7 +23,7 @@ pub enum Transport {
     /// The host is reached through OpenSSH.
     #[default]
     Ssh,
-    /// The host is simulated in a local directory.
+    /// The host is a local directory, which only receives files.
     Directory,
     /// The host is this machine.
     Local,

@@ -1,9 +1,9 @@
-//! The `directory` transport: a simulated host whose root is a local directory.
+//! The `directory` transport: a host whose root is a local directory.
 //!
 //! Files, directories and their modes are real, but no processes run.
 //!
 //! It is implemented in Rust. Reusing the host scripts would save 300 lines, but a prototype took
-//! about 10 ms of CPU time per file and query, and needed one shell per simulated host.
+//! about 10 ms of CPU time per file and query, and needed one shell per directory host.
 
 use std::collections::HashMap;
 use std::fs::{self, File, Permissions};
@@ -30,7 +30,7 @@ use super::{error, path};
 /// Any that remain are deleted on drop.
 type Staged = HashMap<String, (NamedTempFile, Vec<String>)>;
 
-/// A simulated host in a local directory.
+/// A local directory that stands for a host.
 pub struct Directory {
     name: String,
     root: PathBuf,
@@ -77,7 +77,7 @@ impl Directory {
         let real = existing.filter_map(|dir| fs::canonicalize(dir).ok()).next();
         // If the root does not exist yet, no link can escape it.
         if reserved || !real.is_none_or(|real| real.starts_with(&self.root)) {
-            let objection = "it is outside the root directory of the simulated host";
+            let objection = "it is outside the root directory of the host";
             return Err(error::path_refused(&self.name, path, objection));
         }
         Ok(place)
@@ -88,7 +88,7 @@ impl Directory {
         let place = self.place(path)?;
         let Ok(real) = fs::canonicalize(&place) else { return Ok(None) };
         if !real.starts_with(&self.root) {
-            let objection = "it links outside the root directory of the simulated host";
+            let objection = "it links outside the root directory of the host";
             return Err(error::path_refused(&self.name, path, objection));
         }
         let metadata = fs::metadata(&real).map_err(|e| self.failed(&format!("read {path}"), &e))?;
@@ -262,7 +262,7 @@ impl Directory {
             }
             Op::SetAside { path, .. } => self.set_aside(path).map_err(failed),
             op => {
-                let why = "is not possible on a simulated host, where no processes run";
+                let why = "is not possible on a directory host, where no processes run";
                 let detail = format!("{}: `{op}` {why}.", self.name);
                 let help = "Use the `ssh` or `local` transport.";
                 Err(error::world("Step requires a real host", detail, help))

@@ -14,7 +14,7 @@ use quorate_engine::world::Account;
 /// The ownership file: one `OWNER:GROUP PATH` line for each path not owned by `root:root`.
 pub const OWNERS_FILE: &str = ".quorate-owners";
 
-/// The file owners of one simulated host.
+/// The file owners of one directory host.
 #[derive(Debug)]
 pub struct Owners {
     owners_file: PathBuf,

@@ -39,7 +39,7 @@ pub trait Machine: Send + Sync {
 
     /// Returns a local command that runs `script` on the host with the command's standard streams.
     async fn command(&self, _script: &str) -> Result<std::process::Command, WorldError> {
-        let detail = "The host is simulated, so it runs no etcd and no commands.";
+        let detail = "The host is a local directory, so it runs no etcd and no commands.";
         Err(super::error::world("Cannot run a command", detail, ""))
     }
 

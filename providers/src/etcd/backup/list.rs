@@ -12,7 +12,7 @@ use crate::attrs;
 use crate::etcd::resource::cluster::{ClusterAttrs, Snapshots};
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use crate::etcd_api::DataHash;
-use crate::host::files::is_simulated;
+use crate::host::files::is_on_directory_host;
 use crate::transport::Hosts;
 
 /// The directory of timer stamp files, whose mtime is when the timer last fired. (systemd.timer(5),
@@ -57,7 +57,7 @@ impl SnapshotLocation {
             cluster.snapshots().or(cluster.snapshot_before_changes().map(unscheduled))?;
         let members = object.attr("members")?.entries()?.values();
         let hosts: Vec<Host> = members
-            .filter(|member| !is_simulated(member))
+            .filter(|member| !is_on_directory_host(member))
             .filter_map(|member| attrs::host(member).ok())
             .collect();
         if hosts.is_empty() {

@@ -108,8 +108,8 @@ pub(super) async fn collect<'o>(
 ) -> Vec<Evidence<'o>> {
     let mut queries = Vec::new();
     for observed in observations {
-        // A denial says nothing about health, and a simulated host runs no etcd.
-        if observed.denials.is_empty() && !observed.member.is_simulated {
+        // A denial says nothing about health, and a directory host runs no etcd.
+        if observed.denials.is_empty() && !observed.member.is_on_directory_host {
             queries.push(of_member(look, observed, peers_of(observed, hosts), clusters));
         }
     }

@@ -66,7 +66,7 @@ pub(super) async fn of_plan(
     let mut needs: BTreeMap<Host, Vec<Need>> = BTreeMap::new();
     let mut members = Vec::new();
     for object in objects {
-        if files::is_simulated(object.after) {
+        if files::is_on_directory_host(object.after) {
             continue;
         }
         let Ok(host) = attrs::host(object.after) else { continue };

@@ -210,10 +210,10 @@ fn with_snapshot_dirs(mut hosts: Vec<MemberHost>, recorded: &[Value]) -> Vec<Mem
     hosts
 }
 
-/// Returns the members among `objects` that are not on simulated hosts.
+/// Returns the members among `objects` that are not on directory hosts.
 fn real_members(objects: &[ClusterObject], recorded: &[Value]) -> Vec<MemberHost> {
     let members = objects.iter().filter_map(MemberHost::recorded);
-    with_snapshot_dirs(members.filter(|member| !member.is_simulated).collect(), recorded)
+    with_snapshot_dirs(members.filter(|member| !member.is_on_directory_host).collect(), recorded)
 }
 
 /// The checks that every plan runs.

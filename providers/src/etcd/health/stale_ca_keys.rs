@@ -40,7 +40,7 @@ pub(super) async fn check(look: &dyn Look, objects: &[Proposed<'_>]) -> Option<D
 
 /// Returns where kubeadm looks for the key of a CA file whose first certificate changes.
 fn outdated_key(file: &Proposed<'_>) -> Option<(Host, String)> {
-    if file.steps.is_empty() || files::is_simulated(file.after) {
+    if file.steps.is_empty() || files::is_on_directory_host(file.after) {
         return None;
     }
     let directory = attrs::text(file.after, "path")?.strip_suffix("/etcd/ca.crt")?;

@@ -90,7 +90,7 @@ attributes! {
         optional snapshot_before_changes: Option<String> [validated_by(no_path)] = None,
         /// The client URLs of all members, sorted by member name.
         computed endpoints: Option<Vec<String>>,
-        /// The cluster ID. Null for simulated hosts.
+        /// The cluster ID. Null for directory hosts.
         computed cluster_id: Option<String>,
         /// The lowest etcd version among the members.
         computed version: Option<String>,
@@ -370,7 +370,7 @@ fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 
 pub(crate) struct MemberEndpoint {
     pub name: Text,
     pub host: Host,
-    is_simulated: bool,
+    is_on_directory_host: bool,
     pub client_url: String,
     health_url: Option<String>,
 }
@@ -380,15 +380,15 @@ impl MemberEndpoint {
         Some(MemberEndpoint {
             name: name.clone(),
             host: attrs::host(value).ok()?,
-            is_simulated: crate::host::files::is_simulated(value),
+            is_on_directory_host: crate::host::files::is_on_directory_host(value),
             client_url: Lifecycle::of(value).client_url()?,
             health_url: Lifecycle::of(value).health_url(),
         })
     }
 
-    /// Returns true if there is an etcd process to query, which a simulated host does not have.
+    /// Returns true if there is an etcd process to query, which a directory host does not have.
     pub(crate) fn is_queryable(&self) -> bool {
-        !self.is_simulated
+        !self.is_on_directory_host
     }
 }
 

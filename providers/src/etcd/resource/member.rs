@@ -84,7 +84,7 @@ fn removal(runner: &dyn Runner, request: &DestroyRequest<'_>) -> Result<Vec<Step
 /// # Errors
 /// The member's host, name or data directory is unknown.
 fn retirement(runner: &dyn Runner, former: &Value) -> Result<Vec<Step>, Refusal> {
-    if files::is_simulated(former) {
+    if files::is_on_directory_host(former) {
         return files_only::removal(runner, former);
     }
     let host = attrs::host(former)?;
@@ -242,14 +242,14 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if files::is_simulated(request.proposed) {
+        if files::is_on_directory_host(request.proposed) {
             return files_only::plan(&self.runner, &self.schema, request);
         }
         plan::plan(&self.runner, &self.schema, request, request.cluster_of_member()?)
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
-        if files::is_simulated(request.prior) {
+        if files::is_on_directory_host(request.prior) {
             return files_only::removal(&self.runner, request.prior).unwrap_or_default();
         }
         // If the address is sealed in the state, the member's cluster is unknown, and that cluster
@@ -286,7 +286,7 @@ impl<R: Runner> Membership for MemberType<R> {
     }
 
     fn has_api(&self, attrs: &Value) -> bool {
-        !files::is_simulated(attrs)
+        !files::is_on_directory_host(attrs)
     }
 
     fn expected_probe(&self, member: &ObservedMember, cluster: &ObservedCluster) -> ProbeResult {

@@ -27,11 +27,12 @@ const ETCDUTL_HELP: &str = "Run the command again with -etcdutl=FILE, where FILE
                             etcd 3.5.10 or later, built for the hosts. It is part of every etcd \
                             release archive.";
 
-/// Fails if a member is on a simulated host.
+/// Fails if a member is on a directory host.
 pub(super) fn check_hosts_are_real(cluster: &ClusterToRestore) -> Result<(), Diagnostic> {
-    let simulated = cluster.members.iter().find(|member| files::is_simulated(&member.object));
-    let Some(member) = simulated else { return Ok(()) };
-    let detail = format!("{} is on a simulated host, where etcd cannot run.", member.name);
+    let in_directory =
+        cluster.members.iter().find(|member| files::is_on_directory_host(&member.object));
+    let Some(member) = in_directory else { return Ok(()) };
+    let detail = format!("{} is on a directory host, where etcd cannot run.", member.name);
     Err(Diagnostic::error("No member can be restored", detail))
 }
 

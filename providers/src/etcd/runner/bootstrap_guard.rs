@@ -28,7 +28,7 @@ pub(crate) struct DropIn {
 }
 
 impl DropIn {
-    /// Returns `None` for a static pod, and on a simulated host.
+    /// Returns `None` for a static pod, and on a directory host.
     pub fn of(object: &Value, wal_path: &str) -> Option<DropIn> {
         let [data, wal] = [&format!("{}/member", member::data_dir(object).ok()?), wal_path]
             .map(|path| path.replace('%', "%%").replace('"', "\\\""));
@@ -65,7 +65,7 @@ ExecStartPre=/usr/bin/test -d \"{data_arg}\" -a -d \"{wal_arg}\"
 }
 
 fn path(object: &Value) -> Option<String> {
-    if files::is_simulated(object) {
+    if files::is_on_directory_host(object) {
         return None;
     }
     let unit = attrs::text(object, "unit_name")?;

@@ -103,7 +103,7 @@ impl Runner for Kubelet {
 
     /// Queries the data files, because etcd recreates `member/` when it restarts without its data.
     fn look(&self, object: &Value, host: &Host) -> Vec<Ask> {
-        if files::is_simulated(object) {
+        if files::is_on_directory_host(object) {
             return Vec::new();
         }
         let Ok(data_dir) = member::data_dir(object) else { return Vec::new() };

@@ -107,7 +107,7 @@ attributes! {
         computed settings: Option<String> [may_be_sensitive()],
         /// The content of the systemd unit.
         computed unit: Option<String>,
-        /// The state of the unit. Null for simulated hosts.
+        /// The state of the unit. Null for directory hosts.
         computed state: Option<String>,
         /// True if the unit was observed to be missing or not active. Otherwise null.
         computed is_inactive: Option<bool> [volatile()],
@@ -230,7 +230,8 @@ impl Runner for Systemd {
     }
 
     fn look(&self, object: &Value, host: &Host) -> Vec<Ask> {
-        let name = if files::is_simulated(object) { None } else { Unit::of(object).unit_name() };
+        let name =
+            if files::is_on_directory_host(object) { None } else { Unit::of(object).unit_name() };
         let unit = name.map(|name| unit::ask(host, &name));
         unit.into_iter().chain(bootstrap_guard::ask(object, host)).collect()
     }
@@ -244,7 +245,7 @@ impl Runner for Systemd {
             Some(Reply::Unit(found)) => Some(found),
             _ => None,
         };
-        // A simulated host has no systemd, and is not asked about the unit.
+        // A directory host has no systemd, and is not asked about the unit.
         let is_inactive = !replies.is_empty() && found.is_none_or(|unit| unit.active != "active");
         let needs_reload = found.is_some_and(|unit| unit.needs_reload);
         let overrides = found.map(|unit| unit.overrides.clone()).filter(|paths| !paths.is_empty());
@@ -285,7 +286,8 @@ impl Runner for Systemd {
     fn directories(&self, object: &Value, host: &Host) -> Result<Vec<Step>, Refusal> {
         let path = member::data_dir(object)?;
         let owner = user(object)?;
-        let member = if files::is_simulated(object) { None } else { self.member(object).ok() };
+        let member =
+            if files::is_on_directory_host(object) { None } else { self.member(object).ok() };
         let others = member.iter().flat_map(super::sandbox::other_directories);
         let create = |path| Step::on(host, Op::MakeMissingDir { path, owner: owner.clone() });
         let others: Vec<Step> = others.map(create).collect();
@@ -445,7 +447,7 @@ fn settings_access(object: &Value) -> Result<(u32, String), Refusal> {
     let is_yaml = matches!(SettingsFormat::of(&settings_file(object)?), SettingsFormat::Yaml);
     Ok(match object.has_sensitive() {
         false => (0o644, files::ROOT.to_owned()),
-        true if is_yaml && !files::is_simulated(object) => {
+        true if is_yaml && !files::is_on_directory_host(object) => {
             (0o640, format!("root:{}", user(object).unwrap_or_default()))
         }
         true => (0o600, files::ROOT.to_owned()),

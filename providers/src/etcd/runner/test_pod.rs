@@ -22,7 +22,7 @@ const RUNTIMES: [&str; 2] = ["containerd.service", "crio.service"];
 /// The path is fixed, so that a later run finds a leftover, and differs between the members of a
 /// host, whose tests can run at the same time.
 pub(crate) fn manifest(member: &Value) -> Option<String> {
-    if systemd::has_unit(member) || files::is_simulated(member) {
+    if systemd::has_unit(member) || files::is_on_directory_host(member) {
         return None;
     }
     let directory = Pod::of(member).manifests_dir()?;

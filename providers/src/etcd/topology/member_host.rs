@@ -40,8 +40,8 @@ pub struct MemberHost {
     /// True if the host is not in the state, and has `etcd.service` but no etcd process from which
     /// to read the settings. The paths are then only kubeadm's defaults.
     pub(crate) is_idle_unit: bool,
-    /// True on a simulated host, where no etcd runs.
-    pub is_simulated: bool,
+    /// True on a directory host, where no etcd runs.
+    pub is_on_directory_host: bool,
     /// The user that etcd runs as, unless that is root or unknown.
     pub(crate) user: Option<String>,
     /// The user that an unfinished change gives the data to.
@@ -122,7 +122,7 @@ impl MemberHost {
         Some(MemberHost {
             metrics: metrics_query(&host, &credentials, |name| flags.get(name).cloned()),
             name: Inputs::of(member).name().unwrap_or_else(|| host.to_string()),
-            is_simulated: files::is_simulated(member),
+            is_on_directory_host: files::is_on_directory_host(member),
             user: systemd::user_of(member).filter(|user| user != "root" && user != "0"),
             identity: probe::identity(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
@@ -154,7 +154,7 @@ impl MemberHost {
             addr: None,
             is_changing: false,
             is_idle_unit: false,
-            is_simulated: false,
+            is_on_directory_host: false,
             user: None,
             next_user: None,
             snapshot_dir: None,

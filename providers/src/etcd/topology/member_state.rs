@@ -11,7 +11,7 @@ use crate::etcd_api::{Call, Credentials, Response};
 #[derive(Clone, Debug)]
 pub(crate) struct Location {
     pub host: Host,
-    /// The client URLs that the member might have. A simulated host has none.
+    /// The client URLs that the member might have. A directory host has none.
     pub endpoints: Vec<String>,
     pub credentials: Credentials,
     pub data_dir: String,

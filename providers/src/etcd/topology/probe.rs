@@ -43,7 +43,7 @@ pub(crate) fn identity(object: &Value) -> MemberIdentity {
 
 /// Returns where a member runs, or `None` if that is unknown.
 pub(crate) fn location(object: &Value) -> Option<Location> {
-    let endpoint = if files::is_simulated(object) { None } else { client_url(object) };
+    let endpoint = if files::is_on_directory_host(object) { None } else { client_url(object) };
     Some(Location {
         host: attrs::host(object).ok()?,
         endpoints: endpoint.into_iter().collect(),

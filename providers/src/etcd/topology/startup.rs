@@ -64,9 +64,9 @@ impl Prevents {
     }
 }
 
-/// Returns the needs of a member. One on a simulated host has none.
+/// Returns the needs of a member. One on a directory host has none.
 pub(crate) fn needs(member: &Value) -> Vec<StartNeed> {
-    if files::is_simulated(member) {
+    if files::is_on_directory_host(member) {
         return Vec::new();
     }
     let unit = systemd::unit_of(member);

@@ -1,4 +1,4 @@
-//! Tests the lifecycle of `host_file` on simulated hosts.
+//! Tests the lifecycle of `host_file` on directory hosts.
 
 use quorate_engine::schema::Attr;
 use quorate_engine::value::Type;
@@ -8,7 +8,7 @@ use super::*;
 use crate::transport::Hosts;
 use crate::transport::connection::{Connection, Transport};
 
-/// Returns the `host` value of a simulated host in a local directory.
+/// Returns the `host` value of a directory host.
 pub(crate) fn dir_host(root: &std::path::Path) -> Value {
     let connection = Connection {
         name: "h1".into(),

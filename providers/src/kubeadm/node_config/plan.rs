@@ -55,7 +55,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     ];
     let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
     planned.replace = files::moved(request.prior, request.proposed);
-    // Nothing runs on a simulated host.
+    // Nothing runs on a directory host.
     if planned.replace.is_some() || case.node.host.is_dir() {
         return Ok(planned);
     }

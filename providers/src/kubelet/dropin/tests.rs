@@ -146,13 +146,13 @@ fn drift_is_repaired() {
 }
 
 #[test]
-fn simulated_host_gets_files_only() {
+fn directory_host_gets_files_only() {
     let resource = KubeletDropin;
-    let simulated = Value::object([("host", directory_host_value("infra0"))]);
-    let refusal = plan(&resource, &simulated, None).unwrap_err();
+    let in_directory = Value::object([("host", directory_host_value("infra0"))]);
+    let refusal = plan(&resource, &in_directory, None).unwrap_err();
     assert_eq!(refusal.attr, Some("kubernetes_version"));
-    let simulated = but(&simulated, [("kubernetes_version", "1.34.1".into())]);
-    let made = make(&resource, &simulated, None);
+    let in_directory = but(&in_directory, [("kubernetes_version", "1.34.1".into())]);
+    let made = make(&resource, &in_directory, None);
     assert_eq!(made.steps.len(), 2);
     assert_eq!(resource.look(&made.after).len(), 2);
     let seen = resource.seen(&made.after, &replies(&made.after)[..2]);

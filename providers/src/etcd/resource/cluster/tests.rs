@@ -115,7 +115,7 @@ fn silent_member_plans_no_change() {
 }
 
 #[test]
-fn simulated_hosts_are_not_queried() {
+fn directory_hosts_are_not_queried() {
     let cluster = EtcdCluster::default();
     let made = make(&cluster, &config(directory_host_value), None);
     assert_eq!(made.steps, []);

@@ -385,7 +385,7 @@ fn refuses_unmanaged_data_and_manifests() {
 }
 
 #[test]
-fn simulated_host_gets_files_only() {
+fn directory_host_gets_files_only() {
     let resource = EtcdStaticPod::default();
     let config = but(&config(), [("host", directory_host_value("infra0"))]);
     let created = make(&resource, &config, None).after;

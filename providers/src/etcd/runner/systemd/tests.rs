@@ -169,7 +169,7 @@ fn refuses_to_replace_an_unmanaged_running_etcd() {
 }
 
 #[test]
-fn simulated_host_gets_files_only() {
+fn directory_host_gets_files_only() {
     let config = but(&config(), [("host", directory_host_value("infra0"))]);
     let steps = lines(&plan(&EtcdService::default(), &config, None).unwrap().steps);
     assert_eq!(steps.len(), 3, "{steps:?}");
