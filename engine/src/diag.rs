@@ -31,17 +31,10 @@ pub enum NextStep {
         /// The argument.
         argument: &'static str,
     },
-    /// Apply with this member still on its host first, then move it.
-    KeepHost {
-        /// The name of the member.
-        member: String,
-        /// The address of the host.
-        host: String,
-    },
-    /// Apply without this member first, then apply the intended change.
-    OmitMember {
-        /// The name of the member.
-        name: String,
+    /// Give configured members other names, and keep their hosts and addresses.
+    RenameMembers {
+        /// The new names, by the configured ones.
+        names: BTreeMap<String, String>,
     },
     /// Apply with this intermediate version first, then apply the intended change.
     IntermediateVersion {

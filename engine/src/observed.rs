@@ -56,6 +56,9 @@ pub struct Observed {
     /// The hosts that `-exclude` forbids to contact.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub excluded: BTreeSet<Host>,
+    /// True if no host was read, and everything is derived from the state.
+    #[serde(skip)]
+    pub is_assumed: bool,
     /// Hosts that could not be read.
     #[serde(with = "pairs")]
     pub failed: BTreeMap<Host, WorldError>,

@@ -57,18 +57,6 @@ def replace_member(cluster: Cluster, rng: Random) -> str | None:
     return f"{new_name} on {spare_hosts[0]} replaces {old_name} on {old_host}"
 
 
-def move_member(cluster: Cluster, rng: Random) -> str | None:
-    """Moves a member's name to another host."""
-    configuration = cluster.configuration
-    spare_hosts = _spare_hosts(configuration, rng)
-    if not spare_hosts:
-        return None
-    name = rng.choice(configuration.names)
-    old_host = configuration.members[name]
-    configuration.members[name] = spare_hosts[0]
-    return f"{name} moves from {old_host} to {spare_hosts[0]}"
-
-
 def rotate_ca(cluster: Cluster, rng: Random) -> str:
     """Takes the next of the three steps of a CA rotation."""
     configuration = cluster.configuration

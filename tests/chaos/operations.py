@@ -170,7 +170,6 @@ OPERATIONS = {
     "replace_dead": Operation(
         replace_dead_member, weight=2, steps=55, visits_all_members=False, tolerates_data_loss=False
     ),
-    "move": Operation(applying(changes.move_member), weight=1, steps=70, visits_all_members=False),
     "rebuild": Operation(rebuild_member, weight=2, steps=28, visits_all_members=False),
     "renew": Operation(renew_certificates, weight=2, steps=20),
     "rotate_ca": Operation(applying(changes.rotate_ca), weight=5, steps=24),

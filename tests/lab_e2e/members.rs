@@ -1,4 +1,4 @@
-//! Adds, removes, moves and replaces members under write load. The simulation makes the same
+//! Adds, removes, renames and replaces members under write load. The simulation makes the same
 //! changes with every etcd minor version.
 
 use crate::cluster::{self, Client};
@@ -81,12 +81,15 @@ fn check_membership_changes(workspace: Workspace) {
     scenario.apply_members(&three);
     scenario.apply_members(&five);
     scenario.apply_members(&three);
-    // Rename a running member, then move it to another host.
+    // Rename a running member. Its name cannot move to another machine, so replace it as advised.
     scenario.apply_members(&[three[0], ("etcd1", 2), three[2]]);
-    scenario.apply_members(&[three[0], ("etcd1", 4), three[2]]);
-    // Replace a permanently lost host.
+    scenario.declare(&[three[0], ("etcd1", 4), three[2]]);
+    let refusal = scenario.workspace.run(&APPLY).expect_exit(1).err;
+    assert!(refusal.contains(&format!("+ etcd2 = {:?}", address(4))), "{refusal}");
+    scenario.apply_members(&[three[0], ("etcd2", 4), three[2]]);
+    // The name of a permanently lost host can.
     lab::lab(&["off", "h3"]);
-    scenario.apply_members(&[three[0], ("etcd1", 4), ("infra4", 5)]);
+    scenario.apply_members(&[three[0], ("etcd2", 4), ("infra2", 5)]);
     lab::lab(&["boot", "h3"]);
     lab::lab(&["reset", "h3"]);
     // A member that lost its data must not start: its vote could elect a leader that is behind.

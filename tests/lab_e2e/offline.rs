@@ -93,7 +93,16 @@ mod slow {
         compare_edit(&workspace, "3.5.36", "3.7.4", "Intermediate etcd upgrade required");
         let old_member = "infra2 = \"10.77.0.13\"";
         compare_edit(&workspace, old_member, "infra3 = \"10.77.0.14\"", "infra3 joins");
-        compare_edit(&workspace, old_member, "infra2 = \"10.77.0.14\"", "infra2 leaves");
+
+        // Only the real plan can tell that this is another machine.
+        let moved_member = "infra2 = \"10.77.0.14\"";
+        workspace.edit(old_member, moved_member);
+        let refusal = workspace.run(&["plan"]).expect_exit(1).err;
+        assert!(refusal.contains("Cannot move a member to another machine"), "{refusal}");
+        let offline = workspace.run(&["plan", "-offline"]).expect_exit(0);
+        let printed = format!("{}{}", offline.out, offline.err);
+        assert!(printed.contains("The real plan may refuse to move a member"), "{printed}");
+        workspace.edit(moved_member, old_member);
 
         let both = cas("\"etcd-ca\", \"next\"");
         workspace.edit(&cas("\"etcd-ca\""), &both);

@@ -1,7 +1,7 @@
 //! Plans without any host, from observations that are derived from the state.
 //!
 //! This module takes the place of [`crate::observe`] and [`crate::prepare`]. The planner and the
-//! resource types' `plan` are the same, and cannot tell where their observations come from. It has
+//! resource types' `plan` are the same, except that a member's new host is only a warning. It has
 //! no [`Look`](crate::world::Look), so it cannot contact a host.
 //!
 //! Recording the hosts' replies and replaying them was rejected. A new configuration asks other

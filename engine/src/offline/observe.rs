@@ -32,7 +32,7 @@ pub(super) fn objects(
 ) -> Result<Observed, Reported> {
     let registry = &inputs.registry;
     let machines = MachinesInUse::of(state, registry);
-    let mut observed = Observed::default();
+    let mut observed = Observed { is_assumed: true, ..Observed::default() };
     let mut waves = Waves::new(inputs, config_graph, state, options);
     while let Some(Wave { lookups, desired }) = waves.next(&mut observed) {
         let (state, _) = reconnected(&waves.prior.state, &observed.machines(registry));

@@ -78,8 +78,7 @@ fn check_path_conflicts(plan: &Plan, registry: &Registry, diagnostics: &mut Diag
     }
     // Reassigned host names are the cause of such conflicts, so they are reported instead.
     let reassigned = reassigned_names_error(&plan.machines, &conflicts);
-    let cause = reassigned.or_else(|| super::occupied_hosts::error(plan, registry));
-    diagnostics.extend_with(cause.or_else(|| conflict_error(&conflicts)));
+    diagnostics.extend_with(reassigned.or_else(|| conflict_error(&conflicts)));
 }
 
 /// A file that one object manages, and that another one manages too or deletes.

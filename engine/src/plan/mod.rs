@@ -6,7 +6,6 @@ mod check;
 mod dependencies;
 mod desired;
 mod import;
-mod occupied_hosts;
 mod options;
 mod planner;
 pub mod saved;

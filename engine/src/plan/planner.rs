@@ -14,11 +14,11 @@ mod lost_hosts;
 mod machines;
 mod member_data;
 mod member_inputs;
+mod member_names;
 mod member_types;
 mod members;
 mod missing_hosts;
 mod orphans;
-mod passed_names;
 mod removed_modules;
 mod renewal;
 mod request;
@@ -331,6 +331,8 @@ impl<'a> Planner<'a> {
         let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict);
         evaluator.errors_ignored = self.targeting.out_of_scope();
         if self.options.goal != Goal::Destroy {
+            // This comes first, because the members' objects would only report files in their way.
+            self.check_member_names().map_err(|error| diagnostics.error(error))?;
             let earlier_diagnostics = diagnostics.clone();
             evaluator.run(self, diagnostics);
             if let Some(duplicate) = self.check_peer_urls() {
@@ -341,7 +343,7 @@ impl<'a> Planner<'a> {
                 }
                 self.objections.push(duplicate);
             }
-            self.explain_existing_files(diagnostics);
+            existing_files::explain_obstacles(diagnostics);
             diagnostics.reported()?;
         }
         match self.options.goal {
@@ -390,7 +392,7 @@ impl<'a> Planner<'a> {
         self.annotate(&tables);
         super::check::check(&self.plan, &self.inputs.registry, diagnostics);
         diagnostics.reported()?;
-        // Those checks come first, because they name the member whose files are in the way.
+        // Those checks come first, because they name the object whose files are in the way.
         self.refuse_occupied_destinations(diagnostics);
         diagnostics.reported()?;
         let (clusters, assumed) = self.affected_clusters();
@@ -425,23 +427,6 @@ impl<'a> Planner<'a> {
         removed_modules::forget(&mut planning, state, inputs, self.targeting, diagnostics);
         diagnostics.reported()?;
         Ok(planning)
-    }
-
-    /// Replaces the errors about files that already exist with one that gives their cause.
-    fn explain_existing_files(&self, diagnostics: &mut Diagnostics) {
-        if diagnostics.iter().all(|error| error.obstacle.is_none()) {
-            return;
-        }
-        let causes = self.passed_name_errors();
-        if causes.is_empty() {
-            return existing_files::explain_obstacles(diagnostics);
-        }
-        diagnostics.retain(|error| error.obstacle.is_none());
-        // Each new member also finds its unit running, and must not be told to stop it.
-        diagnostics.retain(|error| causes.iter().all(|cause| cause.address != error.address));
-        for cause in causes {
-            diagnostics.push(cause);
-        }
     }
 
     /// Adds what only a reviewer needs.

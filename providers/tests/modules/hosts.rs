@@ -128,7 +128,50 @@ async fn host_name_shifting_to_another_machine_is_refused() {
         .replace("address   = each.key", "address   = each.value");
     let error = bench.attempt(&shifted, PlanOptions::default(), false).await;
     let Err(error) = error else { panic!("planned") };
-    assert!(error.contains("infra1 is now the machine that was infra2."), "{error}");
+    assert!(error.contains("on 10.0.0.8, which is the machine of infra2."), "{error}");
+    assert!(error.contains("- infra0 = \"10.0.0.7\"\n  + infra1 = \"10.0.0.7\""), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_name_shifting_is_explained_without_members() {
+    let files = |hosts: &str| {
+        format!(
+            r#"
+            data "host" "fake" {{
+              for_each  = {{ {hosts} }}
+              name      = each.key
+              transport = "fake"
+              address   = each.value
+            }}
+            resource "host_file" "motd" {{
+              for_each = data.host.fake
+              host     = each.value
+              path     = "/etc/motd"
+              content  = "hello"
+            }}"#
+        )
+    };
+    let (fakes, _simulation) = simulated();
+    healthy_host(&fakes, "infra0");
+    healthy_host(&fakes, "infra1");
+    let bench = Bench::with(Hosts::with_fakes(fakes.clone()));
+    bench.apply(&files(r#"infra0 = "10.0.0.6", infra1 = "10.0.0.7""#)).await;
+    fakes.rename("infra0", "infra0@10.0.0.6");
+    fakes.rename("infra1", "infra0");
+    let shifted = files(r#"infra0 = "10.0.0.7""#);
+    let error = bench.attempt(&shifted, PlanOptions::default(), false).await.err().unwrap();
+    assert!(error.contains("infra0 is now the machine that was infra1."), "{error}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_keeps_its_name_and_id_when_its_machine_gets_a_new_address() {
+    let (bench, _, simulation) = three_members().await;
+    let member_id = || simulation.running().remove("infra2").map(|(_, id, _)| id).unwrap();
+    let before = member_id();
+    let readdressed = hcl(&[ALL[0], ALL[1], ("infra2", "10.1.0.8")], "")
+        .replace("address   = each.key", "address   = each.value");
+    assert_converges(&bench, &simulation, &readdressed, &["infra0", "infra1", "infra2"]).await;
+    assert_eq!(member_id(), before);
 }
 
 /// Returns the hosts of the members in the state.

@@ -19,6 +19,9 @@ use crate::{Bench, control_plane, text};
 /// because the leader decides that.
 pub(crate) type Review = BTreeSet<String>;
 
+pub(crate) const MOVE_REFUSED: &str = "refused: Cannot move a member to another machine None";
+pub(crate) const MOVE_WARNED: &str = "warning: The real plan may refuse to move a member";
+
 fn review(plan: Option<&Plan>, diagnostics: &Diagnostics) -> Review {
     let mut lines = Review::new();
     let Some(plan) = plan else {

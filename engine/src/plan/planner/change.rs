@@ -89,15 +89,7 @@ impl Planner<'_> {
             .map(|stored| stored.revealed_by(schema, Some(&configured.typed), seen))
             .transpose()
             .map_err(|error| unreadable(addr, &error))?;
-        let mut status = stored.map(|stored| stored.status);
-        // A member whose creation was interrupted may already run and vote. If it is now configured
-        // on another host, it must leave its cluster and stop, like any member that moves.
-        if status == Some(Status::Creating)
-            && resource.membership().is_some()
-            && self.observed.is_on_other_host(addr, &configured.typed)
-        {
-            status = Some(Status::Updating);
-        }
+        let status = stored.map(|stored| stored.status);
         let Existing { prior, found, drift } = classify(schema, status, stored_value, seen);
         if status == Some(Status::Creating)
             && let Some(partial) = &found

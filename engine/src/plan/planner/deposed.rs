@@ -67,9 +67,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Creates objects that move to another host before destroying them on the old host, because a
-    /// member that also moves needs its certificates and kubelet until it has left. Does not apply
-    /// if another instance of the block moves to the old host.
+    /// Creates objects that move to another host before destroying them on the old host, where a
+    /// process such as an API server uses them until it has moved too. Does not apply if another
+    /// instance of the block moves to the old host.
     pub(super) fn create_relocated_first(&mut self) {
         let mut relocated: Vec<(usize, BTreeSet<Host>)> = Vec::new();
         for (index, object) in self.plan.objects.iter().enumerate() {
@@ -77,7 +77,7 @@ impl Planner<'_> {
             if self.inputs.registry.membership(&object.addr).is_some() {
                 continue;
             }
-            relocated.extend(self.hosts_left_by(object).map(|hosts| (index, hosts)));
+            relocated.extend(hosts_left_by(object).map(|hosts| (index, hosts)));
         }
         if relocated.is_empty() {
             return;
@@ -126,28 +126,6 @@ impl Planner<'_> {
         }
     }
 
-    /// Returns the reachable hosts of an object that is replaced by one on other hosts.
-    fn hosts_left_by(&self, object: &PlannedObject) -> Option<BTreeSet<Host>> {
-        let Change::Replace { before, destroy, planned, .. } = &object.change else { return None };
-        let hosts_of = |steps: &[Step]| -> BTreeSet<Host> {
-            steps.iter().filter_map(|step| step.host.clone()).collect()
-        };
-        let mut old_hosts = hosts_of(destroy);
-        // An imported object has no destroy steps, but it is in use all the same. If it left the
-        // state early, nothing would renew it or refuse to revoke it, and a revert would find it
-        // in the way.
-        if self.stays_on_host(&object.addr) {
-            let asks = self.inputs.registry.look(&object.addr, before);
-            let hosts = asks.into_iter().map(|ask| ask.host);
-            old_hosts.extend(hosts.filter(|host| !self.targeting.is_lost(host)));
-        }
-        let new_hosts = hosts_of(&planned.steps);
-        if old_hosts.is_empty() || new_hosts.is_empty() {
-            return None;
-        }
-        old_hosts.is_disjoint(&new_hosts).then_some(old_hosts)
-    }
-
     /// Returns the object that will take over the path of an old object.
     fn successor_of(&self, old_index: usize) -> Option<usize> {
         let steps = self.plan.objects[old_index].change.steps();
@@ -185,4 +163,18 @@ impl Planner<'_> {
         let places = managed_files(object, attrs, &self.inputs.registry);
         places.iter().any(|(host, path)| steps.iter().any(|step| removes_file(step, host, path)))
     }
+}
+
+/// Returns the hosts from which an object is removed, if it is replaced by one on other hosts.
+fn hosts_left_by(object: &PlannedObject) -> Option<BTreeSet<Host>> {
+    let Change::Replace { destroy, planned, .. } = &object.change else { return None };
+    let hosts_of = |steps: &[Step]| -> BTreeSet<Host> {
+        steps.iter().filter_map(|step| step.host.clone()).collect()
+    };
+    let old_hosts = hosts_of(destroy);
+    let new_hosts = hosts_of(&planned.steps);
+    if old_hosts.is_empty() || new_hosts.is_empty() {
+        return None;
+    }
+    old_hosts.is_disjoint(&new_hosts).then_some(old_hosts)
 }

@@ -78,7 +78,8 @@ pub(super) fn certificate_left_behind(member: &Process<'_>, host: &Host, path: &
     let name = &member.name;
     let detail =
         format!("This plan would stop managing {path} on {host}, but {name} still runs there.");
-    let help = "Run without -target and -exclude, so that the member moves with its certificates.";
+    let help = "Keep the certificate on the host of its member, and run without \
+                -target and -exclude.";
     refusal(IN_USE, detail, help).next(NextStep::ApplyAll)
 }
 

@@ -46,8 +46,8 @@ pub(super) enum Situation {
     CertificatesRevoked,
     RevocationInUseRefused,
     AdoptedClusterChanged,
-    NameMoved,
-    NameAndHostReusedAsAdvised,
+    NameOfLostHostReused,
+    RenamedAsAdvised,
     HandMadeMemberRuns,
     HandMadeMemberIsStopped,
     PlannedOffline,
@@ -67,8 +67,8 @@ impl Situation {
         Situation::CertificatesRevoked,
         Situation::RevocationInUseRefused,
         Situation::AdoptedClusterChanged,
-        Situation::NameMoved,
-        Situation::NameAndHostReusedAsAdvised,
+        Situation::NameOfLostHostReused,
+        Situation::RenamedAsAdvised,
         Situation::HandMadeMemberRuns,
         Situation::HandMadeMemberIsStopped,
         Situation::PlannedOffline,
@@ -109,7 +109,7 @@ impl Situation {
             old.members.get(name).is_some_and(|(old_host, _)| old_host != host)
         };
         if new.members.iter().any(has_moved) {
-            found.push(Situation::NameMoved);
+            found.push(Situation::NameOfLostHostReused);
         }
         found
     }

@@ -252,6 +252,27 @@ impl Desired {
         Some((name, previous))
     }
 
+    /// Gives new `names` to the members that are on the same hosts as in the `refused`
+    /// configuration, unless another member has one of those names here.
+    pub fn rename_members(&mut self, names: &BTreeMap<String, String>, refused: &Desired) {
+        let mut members = BTreeMap::new();
+        let mut blocks: Vec<&str> = self.blocks.split_inclusive("}\n").collect();
+        for (name, (host, address)) in &self.members {
+            let is_as_refused = refused.members.get(name).is_some_and(|(other, _)| other == host);
+            let new_name = if is_as_refused { names.get(name).unwrap_or(name) } else { name };
+            members.insert(new_name.clone(), (*host, address.clone()));
+            if new_name != name {
+                // An `import` block is invalid without its member.
+                let keys = [format!("[\"{name}\"]"), format!("[\"{name}/")];
+                blocks.retain(|block| !keys.iter().any(|key| block.contains(key)));
+            }
+        }
+        if members.len() == self.members.len() {
+            self.blocks = blocks.concat();
+            self.members = members;
+        }
+    }
+
     /// Returns false if the members' settings are in YAML, which has no keys for a revocation list.
     pub fn supports_revocation(&self) -> bool {
         !self.is_systemd || self.layout != Layout::Document

@@ -53,10 +53,7 @@ impl Run {
             4..8 => self.desired.optional.edit_clients(rng),
             8..11 => self.desired.optional.edit_restriction(rng),
             11 if can_revoke => self.edit_revocations(rng),
-            12 => match self.desired.move_member(rng) {
-                Some((name, _)) => format!("{name} moves to {:?}", self.desired.members[&name]),
-                None => return Ok(()),
-            },
+            12 => return self.replace_host_under_its_name(rng).await,
             13 if can_revoke => return self.revoke_certificate_in_use(rng).await,
             14 => return self.reuse_name_and_host(rng).await,
             15..18 => return self.bootstrap_member_by_hand(rng).await,
@@ -66,11 +63,26 @@ impl Run {
         Ok(())
     }
 
-    /// Moves a member's name to another host, and gives its previous host a new name.
+    /// Gives a member's name to another host. If the cluster can spare the member, its host is
+    /// reinstalled first. Otherwise the edit stays pending, and a plan refuses it.
+    async fn replace_host_under_its_name(&mut self, rng: &mut Rng) -> Result<(), String> {
+        let is_converged = self.is_as_recorded().await;
+        let Some((name, (host, _))) = self.desired.move_member(rng) else { return Ok(()) };
+        self.log(format!("{name} moves to {:?}", self.desired.members[&name]));
+        if is_converged && self.simulation.fault_tolerance() > Some(0) {
+            self.log(format!("h{host} is reinstalled"));
+            self.wipe(host);
+            self.recover_host(host);
+            self.wait();
+        }
+        Ok(())
+    }
+
+    /// Gives a member's name to another host, and its previous host a new name.
     async fn reuse_name_and_host(&mut self, rng: &mut Rng) -> Result<(), String> {
         let Some((name, previous)) = self.desired.move_member(rng) else { return Ok(()) };
         self.log(format!("{name} moves to {:?}", self.desired.members[&name]));
-        // The move may be under way, or even finished.
+        // This is refused, unless the previous host is off or empty.
         if rng.below(3) == 0 {
             self.apply_with_faults(PlanOptions::default(), rng).await?;
         }

@@ -6,7 +6,7 @@ use quorate_engine::plan::PlanOptions;
 use super::Rng;
 use super::coverage::Situation;
 use super::run::Run;
-use crate::offline::{Review, compare};
+use crate::offline::{MOVE_REFUSED, MOVE_WARNED, Review, compare};
 
 /// The number of configurations that are compared at one point of a run.
 const EDITS: usize = 2;
@@ -43,6 +43,15 @@ impl Run {
             // The state of an adopted cluster lacks some files of its hosts, which an offline plan
             // says that it does not check.
             if self.was_adopted && real.iter().any(|line| line.starts_with("refused: File")) {
+                continue;
+            }
+            // Only the hosts can tell whether a name goes to another machine.
+            if real.contains(MOVE_REFUSED) {
+                let is_announced = offline.contains(MOVE_WARNED)
+                    || offline.iter().any(|line| line.starts_with("refused: "));
+                if !is_announced {
+                    return Err(format!("the offline plan does not warn | {offline:?}"));
+                }
                 continue;
             }
             compare(changes_and_refusals(real), &changes_and_refusals(offline))?;

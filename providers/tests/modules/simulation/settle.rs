@@ -9,7 +9,7 @@ use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;
-use super::desired::{AUTHORITIES, Desired, RELEASES, placement, placement_of};
+use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
 use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use crate::text;
@@ -331,22 +331,10 @@ impl Run {
                 first.optional.has_peer_name_in_sans = true;
                 first
             }
-            NextStep::KeepHost { member, host } => {
-                let host: usize = host.trim_start_matches('h').parse().unwrap();
-                let mut placements = applied.members.into_values();
-                let kept = placements.find(|(applied_host, _)| *applied_host == host);
-                let mut first = now;
-                // In a swap, the other member has no free host to go to.
-                first.members.retain(|_, (other_host, _)| *other_host != host);
-                first.members.insert(member.clone(), kept.unwrap_or_else(|| placement(host)));
-                first
-            }
-            NextStep::OmitMember { name } => {
-                self.reach(Situation::NameAndHostReusedAsAdvised);
-                let mut first = now;
-                first.members.remove(name);
-                first.blocks = without_imports_of(name, &first.blocks);
-                first
+            NextStep::RenameMembers { names } => {
+                self.reach(Situation::RenamedAsAdvised);
+                remediation.edit_all(|desired| desired.rename_members(names, &now));
+                return Ok(true);
             }
             NextStep::KeepVersion { minor } => {
                 let known = RELEASES.iter().position(|release| release.starts_with(minor));
@@ -420,13 +408,6 @@ impl Run {
         remediation.first.push((first, PlanOptions::default()));
         Ok(true)
     }
-}
-
-/// Drops the `import` blocks of a member's objects, which are invalid without the member.
-fn without_imports_of(member: &str, blocks: &str) -> String {
-    let keys = [format!("[\"{member}\"]"), format!("[\"{member}/")];
-    let is_of_member = |block: &str| keys.iter().any(|key| block.contains(key));
-    blocks.split_inclusive("}\n").filter(|block| !is_of_member(block)).collect()
 }
 
 fn summary(diagnostics: &Diagnostics) -> &'static str {

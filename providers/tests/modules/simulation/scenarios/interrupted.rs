@@ -417,6 +417,7 @@ async fn move_to_a_host_that_is_cut_off_can_be_reverted() {
         for steps in (1..).step_by(5) {
             let mut run = Run::new(3, is_systemd, 0, SharedTrace::default());
             run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+            reinstall(&mut run, 1);
             run.desired.members.insert("m1".to_owned(), placement(4));
             run.hosts[4].fault(steps, HostFault::Drop);
             let moved = run.apply(PlanOptions::default(), FOREVER).await.unwrap();

@@ -305,49 +305,6 @@ async fn record_has_no_secrets() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn name_and_host_of_a_member_are_reused_in_two_applies() {
-    const REFUSAL: &str = "1. Without m1, to rename the member on h1 to other.";
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            run.desired.members.insert("m1".to_owned(), placement(3));
-            run.desired.members.insert("other".to_owned(), placement(1));
-            assert_refused(run, PlanOptions::default(), REFUSAL).await?;
-            run.desired.members.remove("m1");
-            apply_once(run).await?;
-            run.desired.members.insert("m1".to_owned(), placement(3));
-            apply_once(run).await?;
-            assert_eq!(run.simulation.voters(), ["m0", "m1", "m2", "other"]);
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn host_of_an_unfinished_move_is_reused_after_that_move() {
-    const REFUSAL: &str = "1. Without other, to finish moving m1 to h3.";
-    on_both_runtimes(3, |run| {
-        Box::pin(async move {
-            run.desired.members.insert("m1".to_owned(), placement(3));
-            run.hosts[3].fault(4, HostFault::Fail);
-            assert_eq!(
-                run.apply(PlanOptions::default(), FOREVER).await?.status,
-                ApplyStatus::Partial
-            );
-            run.desired.members.insert("other".to_owned(), placement(1));
-            assert_refused(run, PlanOptions::default(), REFUSAL).await?;
-            run.desired.members.remove("other");
-            apply_once(run).await?;
-            run.desired.members.insert("other".to_owned(), placement(1));
-            apply_once(run).await?;
-            assert_eq!(run.simulation.voters(), ["m0", "m1", "m2", "other"]);
-            Ok(())
-        })
-    })
-    .await;
-}
-
-#[tokio::test(start_paused = true)]
 async fn restore_onto_new_hosts_records_the_previous_ones() {
     let run = &mut created(true, OptionalInputs::default()).await;
     for host in 0..3 {
@@ -370,6 +327,11 @@ async fn returned_host_is_reused_by_a_new_or_a_moved_member() {
         Box::pin(async move {
             for name in ["m2", "m1"] {
                 lose(run, 2).await?;
+                if name == "m1" {
+                    run.desired.members.insert("m3".to_owned(), placement(3));
+                    apply_once(run).await?;
+                    reinstall(run, 1);
+                }
                 boot(run, 2);
                 run.desired.members.insert(name.to_owned(), placement(2));
                 apply_once(run).await?;
@@ -470,10 +432,12 @@ async fn retired_host_of_another_cluster_is_not_overwritten() {
             boot(run, 2);
             apply_once(run).await?;
             run.hosts[2].put(CA, 0o644, b"another CA");
+            run.desired.members.insert("m3".to_owned(), placement(3));
+            apply_once(run).await?;
+            reinstall(run, 1);
             run.desired.members.insert("m1".to_owned(), placement(2));
-            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_refused(run, PlanOptions::default(), CA).await?;
             assert_eq!(run.hosts[2].world().text(CA), Some("another CA"));
-            run.desired.members.insert("m1".to_owned(), placement(1));
             Ok(())
         })
     })
