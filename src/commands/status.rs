@@ -89,6 +89,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         hosts: hosts.clone(),
         recorded,
         certificates,
+        authorities: state.values_of("pki_ca", &registry()),
         clients: newest_certificates(&state, &registry(), now),
         control_planes,
         kubernetes: Kubernetes::all(&state, &registry()),

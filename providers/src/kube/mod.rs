@@ -4,6 +4,7 @@
 //! This module does no I/O, reads no clock and does not depend on the engine. The resource types
 //! that write these files to hosts are built on top of it.
 
+pub(crate) mod duration;
 pub(crate) mod encryption;
 pub(crate) mod fields;
 pub mod kubeadm_config;

@@ -14,11 +14,14 @@ use serde_json::{Map, Value as Json, json};
 use super::component::Component;
 use super::node;
 use crate::attrs::typed::{Names, attributes};
+use crate::kube::duration::parse_duration;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::without_nulls;
+use crate::pki::RenewalWindow;
+use crate::tls::LEAF_LIFETIME;
 use crate::transport::path::below;
 use crate::{attrs, rules};
 
@@ -158,6 +161,12 @@ impl Declared {
     /// Returns the address and port of the load balancer.
     pub fn endpoint(&self) -> &str {
         &self.endpoint
+    }
+
+    /// Returns when the certificates that kubeadm issues with these settings are renewed.
+    pub fn renewal_window(&self) -> RenewalWindow {
+        let declared = self.cluster.get(CERTIFICATE_LIFETIME).and_then(Json::as_str);
+        RenewalWindow::of_lifetime(declared.and_then(parse_duration).unwrap_or(LEAF_LIFETIME))
     }
 
     /// Returns the declared fields of the `ClusterConfiguration`.

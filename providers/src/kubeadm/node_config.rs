@@ -41,13 +41,12 @@ const RENEW_ONLY: &str = "renew_only";
 
 record! {
     /// What a node has that the configuration does not declare. A worker has only `cgroup_driver`.
-    /// `renew_at` and `expire_at` are the earliest Unix times among kubeadm's certificates.
+    /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
     /// `listeners` has the address and port of each component, by name.
     struct Running {
         version: Option<String>,
         encryption_file: Option<String>,
         cgroup_driver: Option<String>,
-        renew_at: Option<i64>,
         expire_at: Option<i64>,
         listeners: BTreeMap<String, String>,
     }

@@ -13,10 +13,13 @@ use quorate_engine::world::{Host, Look, Query, Reply, WantContent};
 
 use super::certificates::{self, NodeCertificate};
 use super::cluster::ControlPlaneAttrs;
+use super::declared::Declared;
 use super::external_etcd::UsedEtcd;
 use super::node::{self, ADMIN_CONF, MANIFEST};
 use super::{api_client, join, recovery};
 use crate::attrs;
+use crate::pki::RenewalWindow;
+use crate::tls::LEAF_LIFETIME;
 
 /// A Kubernetes cluster: the nodes that the objects of one module list.
 #[derive(Clone, Debug)]
@@ -25,6 +28,8 @@ pub struct Kubernetes {
     pub(crate) addr: InstanceAddr,
     /// True if Quorate runs kubeadm on the nodes, and so renews kubeadm's certificates.
     pub is_managed: bool,
+    /// When kubeadm's certificates are due. An unmanaged cluster is taken to have the default.
+    pub(crate) renewal_window: RenewalWindow,
     /// The client URLs of its etcd members.
     pub(crate) endpoints: Vec<String>,
     /// The control plane nodes, and then the workers.
@@ -80,6 +85,7 @@ impl Kubernetes {
             let cluster = by_module.entry(&addr.module).or_insert_with(|| Kubernetes {
                 addr: addr.clone(),
                 is_managed: false,
+                renewal_window: RenewalWindow::of_lifetime(LEAF_LIFETIME),
                 endpoints: Vec::new(),
                 nodes: Vec::new(),
             });
@@ -96,6 +102,11 @@ impl Kubernetes {
     /// Adds what a `kubeadm_cluster`, `kubeadm_external_etcd` or `kubeadm_join` records.
     fn add(&mut self, object: &Value) {
         self.is_managed |= recovery::is_managed(object);
+        if recovery::is_managed(object)
+            && let Ok(declared) = Declared::of(object)
+        {
+            self.renewal_window = declared.renewal_window();
+        }
         self.endpoints.extend(attrs::texts(object, "endpoints"));
         let listed = [ControlPlaneAttrs::of(object).nodes(), UsedEtcd::of(object).control_planes()];
         let control_planes = listed.into_iter().flatten().flatten();

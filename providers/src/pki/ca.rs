@@ -461,13 +461,13 @@ fn expiry_warnings(object: &Value, now: i64) -> Vec<Diagnostic> {
         let help = "Set the module's ca_chain_pem to a new intermediate CA of the same root, with \
                     its ca_private_key_pem or ca_sign_command, and apply. No member restarts.";
         let warning = Diagnostic::warning("An intermediate CA is due for renewal", detail);
-        validity.is_due(None).then(|| warning.help(help))
+        validity.is_due().then(|| warning.help(help))
     });
     expiry_warning(object, now).into_iter().chain(intermediates).collect()
 }
 
 fn expiry_warning(object: &Value, now: i64) -> Option<Diagnostic> {
-    let validity = Validity::of(object, now).filter(|validity| validity.is_due(None))?;
+    let validity = Validity::of(object, now).filter(|validity| validity.is_due())?;
     let name = Ca::of(object)
         .certificate_pem()
         .and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok())

@@ -275,7 +275,9 @@ fn reissue_or_keep(
             Ok(Planned { notes, warnings, ..planned })
         }
         None => {
-            let notes = validity::lifetime_note(prior, &wanted).into_iter().collect();
+            let notes = validity::lifetime_note(prior, &wanted, ca_of(request.config))
+                .into_iter()
+                .collect();
             Ok(Planned { notes, ..keep(request, host, wanted)? })
         }
     }
@@ -283,9 +285,10 @@ fn reissue_or_keep(
 
 /// Returns the reason to reissue `prior` because of its validity period, if any.
 fn outdated(request: &PlanRequest<'_>, prior: &Value, wanted: &Value) -> Option<String> {
-    let has_command = Ca::of(ca_of(request.config)).sign_command().is_some();
+    let ca = ca_of(request.config);
+    let has_command = Ca::of(ca).sign_command().is_some();
     if !request.is_part_of_restore || !has_command {
-        return validity::outdated(prior, wanted, request.now);
+        return validity::outdated(prior, wanted, ca, request.now);
     }
     // Every plan of a restore has the time at which it started, so a certificate that it has signed
     // since can seem not to be valid yet. Replacing that would need the signer after the switch.
@@ -293,7 +296,7 @@ fn outdated(request: &PlanRequest<'_>, prior: &Value, wanted: &Value) -> Option<
     // The signer may be down during an incident, and a certificate that still works can wait for
     // the next apply.
     let wanted = attrs::with(wanted, [Lifetime::renew_before_hours(RESTORE_WINDOW_HOURS)]);
-    validity::outdated(prior, &wanted, now)
+    validity::outdated(prior, &wanted, ca, now)
 }
 
 /// Returns the object with the dates of the certificate on the host, which kubeadm may renew.

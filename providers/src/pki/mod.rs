@@ -10,6 +10,7 @@ mod profile;
 mod record;
 mod removed_ca;
 mod renewal;
+mod renewal_window;
 mod signer;
 mod validity;
 
@@ -24,8 +25,8 @@ pub use preview::{CertificatePreview, preview};
 pub(crate) use record::record;
 pub use removed_ca::is_trusted_again;
 pub(crate) use renewal::key_problem;
+pub(crate) use renewal_window::RenewalWindow;
 pub use signer::{CommandFailure, FailureCause, SignCommand, Signers};
-pub(crate) use validity::RENEW_BELOW_PERCENT;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;

@@ -9,13 +9,11 @@ use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
 use super::Description;
+use super::renewal_window::{RENEW_BELOW_PERCENT, RenewalWindow};
 use crate::attrs::typed::attributes;
 use crate::host::facts::Facts;
 use crate::rules::no_hours;
 use crate::tls::{BACKDATE, LEAF_LIFETIME};
-
-/// By default, a certificate is renewed when less than this percentage of its lifetime is left.
-pub(crate) const RENEW_BELOW_PERCENT: i32 = 30;
 
 /// The clock skew that is tolerated before a certificate counts as not yet valid. kubeadm backdates
 /// its certificates by the same amount.
@@ -99,18 +97,20 @@ pub(super) fn check_signed_window(object: &Value, left: Duration) -> Result<(), 
 }
 
 /// Returns the reason to reissue a certificate because of its validity period, if any.
-pub(super) fn outdated(prior: &Value, wanted: &Value, now: i64) -> Option<String> {
+pub(super) fn outdated(prior: &Value, wanted: &Value, ca: &Value, now: i64) -> Option<String> {
     let validity = Validity::of(prior, now)?;
     if validity.is_not_yet_valid() {
         let begin = Description::of(prior).not_before()?;
         return Some(format!("reissued: not valid before {begin}"));
     }
-    let hours = Lifetime::of(wanted).renew_before_hours();
-    let rule = match hours {
-        _ if !validity.is_due(hours.map(Duration::hours)) => return None,
+    if !RenewalWindow::of_object(wanted, ca, validity.total).is_due(validity.left) {
+        return None;
+    }
+    let rule = match Lifetime::of(wanted).renew_before_hours() {
         _ if validity.left.is_negative() => String::new(),
         Some(hours) => format!(", less than the {hours} hours of renew_before_hours"),
-        None => format!(", less than {RENEW_BELOW_PERCENT}% of its lifetime"),
+        None if validity.is_due() => format!(", less than {RENEW_BELOW_PERCENT}% of its lifetime"),
+        None => format!(", less than {RENEW_BELOW_PERCENT}% of validity_hours"),
     };
     Some(format!("renewed: {}{rule}", validity.describe()))
 }
@@ -122,13 +122,13 @@ pub(super) fn begin(object: &Value) -> Option<i64> {
 }
 
 /// Returns a note on when a changed lifetime takes effect. The current certificate is kept.
-pub(super) fn lifetime_note(prior: &Value, wanted: &Value) -> Option<String> {
+pub(super) fn lifetime_note(prior: &Value, wanted: &Value, ca: &Value) -> Option<String> {
     let hours = Lifetime::of(wanted).validity_hours()?;
     if hours == Lifetime::of(prior).validity_hours()? {
         return None;
     }
     let validity = Validity::of(prior, 0)?;
-    let window = validity.window(Lifetime::of(wanted).renew_before_hours().map(Duration::hours));
+    let RenewalWindow(window) = RenewalWindow::of_object(wanted, ca, validity.total);
     let renewed = OffsetDateTime::UNIX_EPOCH.checked_add(validity.left - window)?.date();
     Some(format!(
         "the next certificate will be valid for {hours} hours: this one is due for renewal on \
@@ -154,15 +154,9 @@ impl Validity {
         Some(Self { total: end - begin, left })
     }
 
-    /// True if the certificate is within its renewal window.
-    pub fn is_due(self, window: Option<Duration>) -> bool {
-        self.left < self.window(window)
-    }
-
-    /// Returns the configured renewal window, or the default share of the lifetime.
-    fn window(self, window: Option<Duration>) -> Duration {
-        let share = self.total.checked_mul(RENEW_BELOW_PERCENT);
-        window.or_else(|| Some(share? / 100)).unwrap_or(self.total)
+    /// True if the certificate is due to be replaced by one with the same lifetime.
+    pub fn is_due(self) -> bool {
+        RenewalWindow::of_lifetime(self.total).is_due(self.left)
     }
 
     /// True if `not_before` is in the future by more than the tolerated clock skew.
@@ -217,13 +211,13 @@ mod tests {
             (368, true, "expired 3 days ago"),
         ] {
             let validity = Validity::of(&object, begin + days * day).unwrap();
-            assert_eq!(validity.is_due(None), short, "{days}");
+            assert_eq!(validity.is_due(), short, "{days}");
             assert_eq!(validity.describe(), expected);
         }
         let at = |moment| Validity::of(&object, moment).unwrap();
         assert_eq!(at(begin + 1).describe(), "expires in 365 days");
         assert_eq!(at(begin + 364 * day - 7200).describe(), "expires in 26 hours");
-        assert!(at(begin).is_due(Some(Duration::days(366))));
+        assert!(RenewalWindow(Duration::days(366)).is_due(at(begin).left));
         assert_eq!(Validity::of(&Value::object::<&str>([]), 0), None);
         for (early, expected) in [(0, false), (300, false), (301, true), (day, true)] {
             assert_eq!(at(begin - early).is_not_yet_valid(), expected, "{early}");

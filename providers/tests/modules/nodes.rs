@@ -47,7 +47,7 @@ fn kubernetes(more: &str) -> String {
     )
 }
 
-fn config(more: &str) -> String {
+pub(crate) fn config(more: &str) -> String {
     hcl(&ALL[..1], "") + &kubernetes(more)
 }
 
@@ -78,14 +78,15 @@ async fn created() -> (Bench, Vec<Arc<Fake>>) {
     (bench, hosts)
 }
 
-async fn status(bench: &Bench) -> Report {
+pub(crate) async fn status(bench: &Bench) -> Report {
     let state = bench.lock().state().clone();
     let request = Request {
         hosts: member_hosts(bench),
         kubernetes: Kubernetes::all(&state, &registry()),
         control_planes: state.values_of(CLUSTER, &registry()),
         certificates: state.values_of("pki_certificate", &registry()),
-        now: NOW,
+        authorities: state.values_of("pki_ca", &registry()),
+        now: bench.env.now,
         ..Request::default()
     };
     report(&*bench.hosts, request).await

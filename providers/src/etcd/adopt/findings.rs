@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
+use time::Duration;
 
 use super::member::{MANIFEST, SNAPSHOTS};
 use super::{RunningCluster, RunningMember, UNIT};
@@ -11,10 +12,8 @@ use crate::etcd::spec::flags::EtcdImage;
 use crate::etcd::spec::lint;
 use crate::kube::pod::ParsedPod;
 use crate::kube::version::KubernetesVersion;
+use crate::pki::RenewalWindow;
 use crate::tls::Certificate;
-
-/// A certificate is due for renewal when less than this percentage of its validity remains.
-const DUE_BELOW_PERCENT: i64 = 30;
 
 impl RunningCluster {
     /// Returns the host and path of each CA key stored next to its certificate.
@@ -177,11 +176,9 @@ impl RunningCluster {
 
 fn expiry_notice(path: &str, text: &str, now: i64) -> Option<String> {
     let info = Certificate::from_pem(text).ok()?.info().ok()?;
-    let begin = info.not_before.unix_timestamp();
-    let end = info.not_after.unix_timestamp();
-    let left = end - now;
-    let is_due = left * 100 < (end - begin) * DUE_BELOW_PERCENT;
-    if !is_due {
+    let left = info.not_after.unix_timestamp() - now;
+    let window = RenewalWindow::of_lifetime(info.not_after - info.not_before);
+    if !window.is_due(Duration::seconds(left)) {
         return None;
     }
     Some(match left {

@@ -6,6 +6,7 @@ use quorate_engine::observe::join_all;
 use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look};
+use time::Duration;
 
 use super::diagnosis::{DAY, age};
 use super::problem::Problem;
@@ -14,17 +15,11 @@ use crate::advice::REPAIR_GUIDE;
 use crate::attrs;
 use crate::etcd::topology::exchange::in_one_round_trip;
 use crate::etcd::topology::observation::Expiry;
-use crate::pki::RENEW_BELOW_PERCENT;
+use crate::pki::{Ca, RenewalWindow};
 
 /// No certificate is reported earlier than this, however long its lifetime is.
 const DAYS_LEFT: i64 = 14;
-/// A certificate that `apply` renews is reported once half of the default time for that has passed.
-/// Any earlier, a short one would be reported although its renewal works.
-const PERCENT_LEFT: i32 = RENEW_BELOW_PERCENT / 2;
-/// Only this finding makes an operator renew a client's certificate, so it comes when that is due.
-const PERCENT_LEFT_OF_CLIENT: i32 = RENEW_BELOW_PERCENT;
-const RENEW: &str = "Run `quorate apply` to renew it, and schedule that. If the plan renews nothing, \
-                     raise renew_before_hours.";
+const RENEW: &str = "Run `quorate apply` to renew it, and schedule that.";
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
 /// renewed them. The error says why a certificate cannot be read.
@@ -48,11 +43,34 @@ pub(super) async fn of_api_servers(
     join_all(client_certificates.map(read)).await.into_iter().flatten().collect()
 }
 
-/// Returns true during the last `percent` of a validity period, but for at most [`DAYS_LEFT`].
-fn expires_soon(validity: &RangeInclusive<i64>, percent: i32, now: i64) -> bool {
-    let lifetime = validity.end() - validity.start();
-    let threshold = (lifetime * i64::from(percent) / 100).min(DAYS_LEFT * DAY);
-    (0..threshold).contains(&(validity.end() - now))
+/// Returns the time until an expiry, if that is within the next [`DAYS_LEFT`].
+fn time_left(not_after: i64, now: i64) -> Option<Duration> {
+    let left = not_after - now;
+    (0..DAYS_LEFT * DAY).contains(&left).then(|| Duration::seconds(left))
+}
+
+/// Returns the window by which a plan renews a certificate on a host.
+fn renewal_window(view: &View<'_>, host: &Host, expiry: &Expiry) -> RenewalWindow {
+    let lifetime = Duration::seconds(expiry.not_after - expiry.not_before);
+    let object = view.certificates.iter().find(|object| {
+        attrs::text(object, "cert_path") == Some(&expiry.path)
+            && Host::of_object(object).as_ref() == Some(host)
+    });
+    let Some(object) = object else { return RenewalWindow::of_lifetime(lifetime) };
+    let issuer = object.attr("ca").and_then(|ca| Ca::of(ca).certificate_pem());
+    let ca = view.authorities.iter().find(|ca| Ca::of(ca).certificate_pem() == issuer);
+    RenewalWindow::of_object(object, ca.unwrap_or(&Value::NULL), lifetime)
+}
+
+/// Only a finding makes an operator renew a client's certificate, so it comes when that is due.
+fn is_client_due(validity: &RangeInclusive<i64>, now: i64) -> bool {
+    let window = RenewalWindow::of_lifetime(Duration::seconds(validity.end() - validity.start()));
+    time_left(*validity.end(), now).is_some_and(|left| window.is_due(left))
+}
+
+fn is_overdue(view: &View<'_>, host: &Host, expiry: &Expiry) -> bool {
+    let left = time_left(expiry.not_after, view.now);
+    left.is_some_and(|left| renewal_window(view, host, expiry).is_overdue(left))
 }
 
 /// Returns true after a validity period, for as long again as it has lasted.
@@ -65,10 +83,11 @@ fn has_expired_recently(validity: &RangeInclusive<i64>, now: i64) -> bool {
 }
 
 pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
-    let problem = |Expiry { path, not_before, not_after }: &Expiry, owner: &str| {
-        if !expires_soon(&(*not_before..=*not_after), PERCENT_LEFT, view.now) {
+    let problem = |host: &Host, expiry: &Expiry, owner: &str| {
+        if !is_overdue(view, host, expiry) {
             return None;
         }
+        let Expiry { path, not_after, .. } = expiry;
         let left = age(not_after - view.now);
         let detail = format!("{path} of {owner} expires in {left}. Connections will then fail.");
         let by_hand = format!("Renew it as {REPAIR_GUIDE} describes.");
@@ -76,11 +95,11 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
     };
     let mut problems = view.each_host(|observed| {
         let earliest = observed.certificates.iter().min_by_key(|expiry| expiry.not_after)?;
-        problem(earliest, &observed.member.name)
+        problem(&observed.member.host, earliest, &observed.member.name)
     });
     for (host, expiry) in &view.api_servers {
         if let Ok(expiry) = expiry {
-            problems.extend(problem(expiry, &host.name));
+            problems.extend(problem(host, expiry, &host.name));
         }
     }
     problems
@@ -96,7 +115,7 @@ pub(super) fn clients_expiring(view: &View<'_>) -> Vec<Problem> {
                 "Client certificate has expired",
                 format!("expired on {not_after}. New connections fail"),
             )
-        } else if expires_soon(&validity, PERCENT_LEFT_OF_CLIENT, view.now) {
+        } else if is_client_due(&validity, view.now) {
             let event = format!("expires on {not_after}. Its connections will then fail");
             ("Client certificate expires soon", event)
         } else {
@@ -132,18 +151,27 @@ mod tests {
 
     #[test]
     fn threshold_follows_the_lifetime_up_to_14_days() {
-        for (lifetime_days, percent, first_hours_left) in [
-            (365, PERCENT_LEFT, 14 * 24),
-            (30, PERCENT_LEFT, 108),
-            (5, PERCENT_LEFT, 18),
-            (365, PERCENT_LEFT_OF_CLIENT, 14 * 24),
-            (5, PERCENT_LEFT_OF_CLIENT, 36),
+        let host = Host { name: "a".into(), connection: "{}".into() };
+        for (lifetime_days, is_client, first_hours_left) in [
+            (365, false, 14 * 24),
+            (30, false, 108),
+            (5, false, 18),
+            (365, true, 14 * 24),
+            (5, true, 36),
         ] {
             let end = lifetime_days * DAY;
-            let is_reported = |left: i64| expires_soon(&(0..=end), percent, end - left);
+            let expiry = Expiry { path: String::new(), not_before: 0, not_after: end };
+            let is_reported = |left: i64| {
+                let view = View { now: end - left, ..View::default() };
+                if is_client {
+                    is_client_due(&(0..=end), view.now)
+                } else {
+                    is_overdue(&view, &host, &expiry)
+                }
+            };
             let first = first_hours_left * 3600;
             let reported = [first, first - 1, 0, -1].map(is_reported);
-            assert_eq!(reported, [false, true, true, false], "{lifetime_days}, {percent}");
+            assert_eq!(reported, [false, true, true, false], "{lifetime_days}, {is_client}");
         }
     }
 

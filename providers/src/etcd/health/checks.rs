@@ -404,7 +404,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "A member's or API server's [certificate](certificates.md) expires \
-                  within 14 days, and has less than 15% of its lifetime left.",
+                  within 14 days, and half of the time for its renewal has passed.",
         run: super::certificates::expiring,
     },
     Check {

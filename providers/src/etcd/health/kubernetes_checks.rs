@@ -3,13 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use time::Duration;
+
 use super::diagnosis::{DAY, age};
 use super::problem::Problem;
 use super::view::View;
 use crate::kubeadm::certificates::{NodeCertificate, Renewal};
 use crate::kubeadm::status::{Kubernetes, Node, Readiness};
 
-/// The warning threshold of kubeadm's certificates. `apply` renews them long before this.
+/// None of kubeadm's certificates is reported earlier than this, however long its lifetime is.
 const DAYS_LEFT: i64 = 30;
 /// The warning threshold of a CA, whose rotation involves every node and every client.
 const DAYS_LEFT_OF_CA: i64 = 180;
@@ -18,16 +20,19 @@ const DAYS_LEFT_OF_CA: i64 = 180;
 const PERCENT_LEFT_OF_KUBELET: i64 = 10;
 
 pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
-    let has_expired = |certificate: &NodeCertificate| certificate.not_after < view.now;
+    let has_expired =
+        |_: &Kubernetes, certificate: &NodeCertificate| certificate.not_after < view.now;
     of_certificates(view, "Kubernetes certificates have expired", has_expired)
 }
 
 pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
-    let expires_soon = |certificate: &NodeCertificate| {
+    let expires_soon = |cluster: &Kubernetes, certificate: &NodeCertificate| {
         let left = certificate.not_after - view.now;
         match certificate.file.renewal {
             _ if left < 0 => false,
-            Renewal::Kubeadm => left < DAYS_LEFT * DAY,
+            Renewal::Kubeadm => {
+                left < DAYS_LEFT * DAY && cluster.renewal_window.is_overdue(Duration::seconds(left))
+            }
             Renewal::Kubelet => certificate.has_less_left_than(PERCENT_LEFT_OF_KUBELET, view.now),
             Renewal::Manual => left < DAYS_LEFT_OF_CA * DAY,
         }
@@ -39,14 +44,17 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
 fn of_certificates(
     view: &View<'_>,
     summary: &'static str,
-    is_affected: impl Fn(&NodeCertificate) -> bool,
+    is_affected: impl Fn(&Kubernetes, &NodeCertificate) -> bool,
 ) -> Vec<Problem> {
     let mut problems = Vec::new();
     for cluster in view.kubernetes {
         let mut of_cluster: Vec<Problem> = Vec::new();
         for node in &cluster.nodes {
-            let affected: Vec<&NodeCertificate> =
-                node.certificates().iter().filter(|certificate| is_affected(certificate)).collect();
+            let affected: Vec<&NodeCertificate> = node
+                .certificates()
+                .iter()
+                .filter(|certificate| is_affected(cluster, certificate))
+                .collect();
             let advice = |certificate: &NodeCertificate| remediation(cluster, node, certificate);
             for group in affected.chunk_by(|first, second| advice(first) == advice(second)) {
                 let Some(help) = group.first().map(|first| advice(first)) else { continue };

@@ -37,6 +37,8 @@ pub struct Request {
     pub recorded: Vec<Value>,
     /// The `pki_certificate` objects in the state.
     pub certificates: Vec<Value>,
+    /// The `pki_ca` objects in the state.
+    pub authorities: Vec<Value>,
     /// The newest certificate of each client of `cert issue`.
     pub clients: Vec<IssuedCertificate>,
     /// The `kubeadm_cluster` objects in the state.
@@ -147,6 +149,8 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         firewalls,
         metrics,
         api_servers,
+        certificates: &request.certificates,
+        authorities: &request.authorities,
         clients: &request.clients,
         control_planes,
         clocks,

@@ -47,6 +47,10 @@ pub(super) struct View<'a> {
     pub metrics: Vec<ClusterMetrics<'a>>,
     /// The etcd client certificates of the API servers, except those in `observations`.
     pub api_servers: Vec<(Host, Result<Expiry, String>)>,
+    /// The `pki_certificate` objects in the state.
+    pub certificates: &'a [Value],
+    /// The `pki_ca` objects in the state.
+    pub authorities: &'a [Value],
     /// The newest certificate of each client of `cert issue`.
     pub clients: &'a [IssuedCertificate],
     pub control_planes: Vec<ObservedControlPlane>,

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::flag_table::{Kind, flag_names, kind};
 use super::flags::Arg;
 use super::version::EtcdRelease;
-use crate::etcd::spec::duration::parse_duration;
+use crate::kube::duration::parse_duration;
 use crate::kube::yaml;
 
 const CLIENT: &str = "client-transport-security";

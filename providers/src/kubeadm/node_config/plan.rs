@@ -4,7 +4,7 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
-use time::OffsetDateTime;
+use time::{Duration, OffsetDateTime};
 
 use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
 use super::reading::KUBELET;
@@ -247,7 +247,9 @@ impl Case<'_> {
             let error = Diagnostic::error("Node has no certificates to renew", detail);
             return Err(error.help("Remove this -replace option.").into());
         }
-        let is_due = running.renew_at.is_some_and(|time| time < self.request.now);
+        let left =
+            running.expire_at.map(|time| Duration::seconds(time.saturating_sub(self.request.now)));
+        let is_due = left.is_some_and(|left| self.wanted.renewal_window().is_due(left));
         if !is_due && !self.request.renew && !work.renews && !work.reissues {
             return Ok(());
         }

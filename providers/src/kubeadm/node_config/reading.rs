@@ -22,7 +22,6 @@ use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
-use crate::pki::RENEW_BELOW_PERCENT;
 use crate::transport::services::Caller;
 
 /// The name of the kubelet among the programs of a node.
@@ -70,7 +69,6 @@ pub(super) struct Reading {
     pub files: BTreeMap<String, String>,
     /// The alternative names in the API server's certificate, such as `DNS:kubernetes`.
     pub alt_names: Vec<String>,
-    renew_at: Option<i64>,
     expire_at: Option<i64>,
     /// The programs whose files have a backup.
     pub unfinished: Vec<String>,
@@ -215,7 +213,6 @@ impl Reading {
             version: self.version.clone(),
             encryption_file: self.encryption.as_ref().map(|mount| mount.path.clone()),
             cgroup_driver: self.documents.kubelet.get("cgroupDriver").cloned(),
-            renew_at: self.renew_at,
             expire_at: self.expire_at,
             listeners,
         })
@@ -253,11 +250,6 @@ impl Reading {
         let mut renewable = certificates::parse(replies);
         renewable.retain(|certificate| certificate.file.renewal == Renewal::Kubeadm);
         self.expire_at = renewable.iter().map(|certificate| certificate.not_after).min();
-        let renewal_times = renewable.iter().map(|certificate| {
-            let lifetime = certificate.not_after - certificate.not_before;
-            certificate.not_after - lifetime * i64::from(RENEW_BELOW_PERCENT) / 100
-        });
-        self.renew_at = renewal_times.min();
         let serving =
             renewable.into_iter().find(|certificate| certificate.file.name == "apiserver");
         self.alt_names = serving.map(|certificate| certificate.alt_names).unwrap_or_default();

@@ -314,9 +314,9 @@ fn lifetime_change_applies_to_next_certificate() {
     let month = but(&config, [("validity_hours", 720.into())]);
     let planned = plan_at(&PkiCertificate::default(), &month, Some(&object), NOW + DAY).unwrap();
     assert_eq!((planned.steps.len(), planned.notes.len()), (0, 1));
-    // Renewal starts when 30 % of its one-year lifetime is left.
+    // Renewal starts when 30 % of the new lifetime is left.
     let expected = "the next certificate will be valid for 720 hours: this one is due for renewal \
-                    on 2026-09-13";
+                    on 2026-12-23";
     assert!(planned.notes[0].starts_with(expected), "{:?}", planned.notes);
     let again =
         plan_at(&PkiCertificate::default(), &month, Some(&planned.after), NOW + DAY).unwrap();
@@ -507,4 +507,17 @@ fn shortened_certificate_is_renewed_by_its_real_lifetime() {
         let planned = plan_at(&resource, &config, Some(&object), NOW + age_days * DAY).unwrap();
         assert_eq!(planned.signed_by.is_some(), is_due, "{window_days}, {age_days}");
     }
+}
+
+#[test]
+fn short_certificate_is_due_unless_the_next_one_would_be_as_short() {
+    let resource = PkiCertificate::default();
+    let yearly = config();
+    let short = but(&yearly, [("validity_hours", 48.into())]);
+    let object = make(&resource, &short, None).after;
+    let planned = |config: &Value| plan(&resource, config, Some(&object)).unwrap();
+    assert_eq!(lines(&planned(&short).steps), [""; 0]);
+    assert_eq!(lines(&planned(&with_sign_command(&yearly)).steps), [""; 0]);
+    let expected = "renewed: expires in 2 days, less than 30% of validity_hours";
+    assert_eq!(reasons(planned(&yearly)), [expected]);
 }

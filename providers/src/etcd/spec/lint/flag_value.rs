@@ -6,8 +6,8 @@ use quorate_engine::suggest::nearest;
 
 use super::Setting;
 use super::flag_table::Kind;
-use crate::etcd::spec::duration::parse_duration;
 use crate::etcd::spec::flags::EtcdMember;
+use crate::kube::duration::parse_duration;
 use crate::lint::Finding;
 use crate::transport::path::below;
 

@@ -1,4 +1,4 @@
-//! Durations in Go's syntax, as in etcd's flags, such as `1h30m` and `-1.5s`.
+//! Durations in Go's syntax, as in etcd's flags and kubeadm's fields, such as `1h30m` and `-1.5s`.
 
 use time::Duration;
 
