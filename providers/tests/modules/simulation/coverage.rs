@@ -2,19 +2,12 @@
 //! each situation that the default seeds must cover.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Debug;
 use std::path::Path;
 use std::sync::Mutex;
 
-use tracing::field::Field;
-use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Metadata, Subscriber};
-
 use super::desired::Desired;
 use super::optional_inputs::Restriction;
-
-/// The number of rows in `docs/reference/members.md`.
-const MEMBER_ROWS: usize = 19;
+use crate::decisions::{Decisions, member_rows};
 
 static COUNTS: Mutex<BTreeMap<String, usize>> = Mutex::new(BTreeMap::new());
 
@@ -136,30 +129,8 @@ pub(super) fn missed_situations() -> Vec<Situation> {
         .collect()
 }
 
-/// Counts the events that the decision tables log.
-struct Decisions;
-
-impl Subscriber for Decisions {
-    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.target() == "decision_table"
-    }
-
-    fn event(&self, event: &Event<'_>) {
-        event.record(&mut |_: &Field, message: &dyn Debug| count(format!("{message:?}")));
-    }
-
-    fn new_span(&self, _: &Attributes<'_>) -> Id {
-        Id::from_u64(1)
-    }
-
-    fn record(&self, _: &Id, _: &Record<'_>) {}
-    fn record_follows_from(&self, _: &Id, _: &Id) {}
-    fn enter(&self, _: &Id) {}
-    fn exit(&self, _: &Id) {}
-}
-
 pub(super) fn count_decisions() {
-    tracing::subscriber::set_global_default(Decisions).unwrap();
+    tracing::subscriber::set_global_default(Decisions(count)).unwrap();
 }
 
 /// Returns the summaries of the errors that a source file or directory creates.
@@ -181,8 +152,7 @@ pub(super) fn report() -> String {
         (COUNTS.lock().unwrap().clone(), Path::new(env!("CARGO_MANIFEST_DIR")));
     let errors: BTreeSet<_> = SOURCES.iter().flat_map(|path| summaries(&root.join(path))).collect();
     let errors = errors.into_iter().map(|summary| format!("error: {summary}"));
-    let rows = (1..=MEMBER_ROWS).map(|row| format!("member row {row:02}"));
-    for what in errors.chain(rows).chain(Situation::ALL.map(Situation::label)) {
+    for what in errors.chain(member_rows()).chain(Situation::ALL.map(Situation::label)) {
         if !counts.keys().any(|counted| counted.starts_with(&what)) {
             counts.insert(what, 0);
         }
