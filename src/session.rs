@@ -12,7 +12,7 @@ use quorate_engine::config::{
 };
 use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::context::Files;
-use quorate_engine::diag::{Diagnostic, Diagnostics};
+use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::observe::ObserveContext;
@@ -436,7 +436,8 @@ impl Session {
         let (planning, observed) =
             prepare(inputs, config_graph, state, options, context, diagnostics).await?;
         // Fail on an untrusted host setting, or the plan would treat the host as permanently lost.
-        if let Some(error) = observed.failed.values().find(|e| e.summary == trust::UNTRUSTED) {
+        let mut errors = observed.failed.values();
+        if let Some(error) = errors.find(|error| error.kind == Some(ErrorKind::UntrustedSetting)) {
             return Err(error.clone().into());
         }
         warn_about_plan(&planning.plan, state, || self.identity.public_keys(), diagnostics);

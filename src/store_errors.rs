@@ -2,13 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::state::{Backup, StoreError};
 
 use crate::text::{capitalized, shell_word};
-
-/// The summary of the error for a state whose signature does not match the key file.
-pub const CANNOT_VERIFY: &str = "Cannot verify the state";
 
 /// Converts a state store error to a diagnostic.
 pub fn state_failed(error: &StoreError) -> Diagnostic {
@@ -34,9 +31,9 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
         StoreError::Corrupt { backup, .. } => {
             Diagnostic::external("Invalid state", detail).help(corrupt_state_help(backup.as_ref()))
         }
-        StoreError::Unverified { .. } => {
-            Diagnostic::external(CANNOT_VERIFY, detail).help(UNVERIFIED)
-        }
+        StoreError::Unverified { .. } => Diagnostic::external("Cannot verify the state", detail)
+            .of_kind(ErrorKind::UnverifiedState)
+            .help(UNVERIFIED),
         StoreError::Outdated(..) => Diagnostic::external("State is outdated", detail).help(
             "Find out who restored an earlier version, and restore the latest one in the backend. \
              To keep this version, save it with \"quorate state pull\", compare it with \

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_engine::config::{Settings, UnsealMethods};
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::offline::OfflinePlan;
 use quorate_engine::world::WorldError;
 use quorate_providers::etcd::backup::bucket::Bucket;
@@ -18,9 +18,6 @@ use quorate_providers::transport::error;
 use crate::environment::Environment;
 use crate::text::shell_word;
 use crate::{backend, signing};
-
-/// The summary of the error for a setting without a grant.
-pub const UNTRUSTED: &str = "Untrusted setting";
 
 /// Checks the connection to a host. An SSH configuration file can run commands.
 pub fn check_connection(environment: &Environment, to: &Connection) -> Result<(), WorldError> {
@@ -127,5 +124,5 @@ fn require(
     let all_grants =
         if allowed.is_empty() { grants } else { format!("{},{grants}", allowed.to_string_lossy()) };
     let help = format!("If you trust this setting, set QUORATE_ALLOW={}.", shell_word(&all_grants));
-    Err(error::world(UNTRUSTED, detail, &help))
+    Err(error::world("Untrusted setting", detail, &help).of_kind(ErrorKind::UntrustedSetting))
 }

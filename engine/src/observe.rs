@@ -487,6 +487,7 @@ pub(crate) async fn query_host(
             detail: format!("{host} replied to {} of {expected} queries.", replies.len()),
             help: None,
             effect: FailureEffect::NotDone,
+            kind: None,
         }),
         result => result,
     };

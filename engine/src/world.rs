@@ -5,6 +5,7 @@
 
 mod content;
 mod evidence;
+mod failure;
 mod start;
 
 use std::fmt;
@@ -14,12 +15,13 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
-use crate::diag::Diagnostic;
+use crate::diag::{Diagnostic, ErrorKind};
 use crate::holder::Holder;
 use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
 pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
+pub use failure::{FailureKind, RequestFailure};
 pub use start::StartRequirement;
 
 /// The port of a connection that names none.
@@ -394,9 +396,16 @@ pub enum Reply {
         user: String,
     },
     /// The server is listening but the request failed, for example on a rejected certificate.
-    Failed(String),
+    Failed(RequestFailure),
     /// A structured reply.
     Value(Value),
+}
+
+impl Reply {
+    /// Returns a failure of the kind [`FailureKind::Other`].
+    pub fn failed(message: impl Into<String>) -> Reply {
+        Reply::Failed(FailureKind::Other.with_message(message))
+    }
 }
 
 /// What a step needs from its host. It is judged without changing the host.
@@ -849,7 +858,7 @@ fn constant<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Constant, D::E
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{summary}")]
 pub struct WorldError {
-    /// The kind of failure, such as `Host unreachable`.
+    /// The title, such as `Host unreachable`.
     #[serde(deserialize_with = "constant")]
     pub summary: Constant,
     /// The details: host, step, and the last lines of output.
@@ -858,6 +867,9 @@ pub struct WorldError {
     pub help: Option<String>,
     /// The effect of the failed step, as far as it is known.
     pub effect: FailureEffect,
+    /// Identifies the error to a caller that handles it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<ErrorKind>,
 }
 
 /// The effect of a failed step.
@@ -870,10 +882,15 @@ pub enum FailureEffect {
 }
 
 impl WorldError {
+    /// Sets the kind by which callers recognize the error.
+    pub fn of_kind(self, kind: ErrorKind) -> WorldError {
+        WorldError { kind: Some(kind), ..self }
+    }
+
     /// Converts the error to a diagnostic.
     pub fn diagnostic(&self) -> Diagnostic {
         let diagnostic = Diagnostic::external(self.summary, self.detail.clone());
-        Diagnostic { help: self.help.clone(), ..diagnostic }
+        Diagnostic { help: self.help.clone(), kind: self.kind, ..diagnostic }
     }
 }
 

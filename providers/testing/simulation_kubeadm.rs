@@ -184,7 +184,7 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
 fn dry_run(text: &str, world: &World) -> Reply {
     for (kind, field) in [("ClusterConfiguration", "certSAN"), ("KubeletConfiguration", "maxPod")] {
         if text.contains(&format!("{field}:")) {
-            return Reply::Failed(format!(
+            return Reply::failed(format!(
                 "{kind}: strict decoding error: unknown field {field:?}"
             ));
         }
@@ -193,7 +193,7 @@ fn dry_run(text: &str, world: &World) -> Reply {
     let dir = config.settings.cluster["certificatesDir"].as_str().unwrap_or_default();
     let has = |name: &str| world.files.contains_key(&format!("{dir}/{name}"));
     if has("ca.crt") && !has("ca.key") {
-        return Reply::Failed("invalid or incomplete external CA".to_owned());
+        return Reply::failed("invalid or incomplete external CA");
     }
     let mut documents =
         COMPONENTS.map(|[name, section, _]| config.manifest(name, section)).to_vec();

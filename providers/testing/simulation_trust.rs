@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 use std::rc::Rc;
 
-use quorate_engine::world::{Connection, Reply};
+use quorate_engine::world::{Connection, FailureKind, Reply, RequestFailure};
 
 use super::simulation_access::may_read;
 use super::simulation_revocation::Revocations;
@@ -49,7 +49,7 @@ impl Inner {
     pub(super) fn connect_as_client(&self, own: Side<'_>, call: Call, url: &str) -> Reply {
         let server = self.at(url).map(|(p, _)| p.tls.for_clients(self.clocks.on(&p.host)));
         let refused = server.and_then(|server| own.connect(server).err());
-        refused.map_or_else(|| self.ask(call, url), |why| Reply::Failed(why.into()))
+        refused.map_or_else(|| self.ask(call, url), Reply::Failed)
     }
 
     fn at_peer_url(&self, url: &str) -> Option<&Process> {
@@ -77,11 +77,11 @@ impl Inner {
     pub(super) fn connect_as_peer(&self, host: &str, own: Side<'_>, url: &str) -> Reply {
         let Some(server) = self.at_peer_url(url) else { return Reply::Absent };
         if let Connection::Failed(why) = self.connect_to_port(host, url) {
-            return Reply::Failed(why);
+            return Reply::failed(why);
         }
         match own.connect(server.tls.for_peers(self.clocks.on(&server.host))) {
             Ok(()) => Reply::Http { status: 200, body: b"{}".as_slice().into() },
-            Err(why) => Reply::Failed(why.into()),
+            Err(failure) => Reply::Failed(failure),
         }
     }
 }
@@ -92,11 +92,19 @@ impl<'a> Side<'a> {
     }
 
     /// Performs a handshake with `server`. Returns the error that the client would see.
-    pub fn connect(self, server: Side<'_>) -> Result<(), &'static str> {
+    pub fn connect(self, server: Side<'_>) -> Result<(), RequestFailure> {
         match (self.accepts(server.cert), server.accepts(self.cert) && server.allows(self.cert)) {
-            (false, _) if server.cert.is_empty() => Err("received fatal alert: InternalError"),
-            (false, _) => Err("invalid peer certificate"),
-            (_, false) => Err("received fatal alert: BadCertificate"),
+            (false, _) if server.cert.is_empty() => {
+                Err(FailureKind::HandshakeFailed
+                    .with_message("received fatal alert: InternalError"))
+            }
+            (false, _) => {
+                Err(FailureKind::HandshakeFailed.with_message("invalid peer certificate"))
+            }
+            (_, false) => {
+                Err(FailureKind::ClientRejected
+                    .with_message("received fatal alert: BadCertificate"))
+            }
             _ => Ok(()),
         }
     }

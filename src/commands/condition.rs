@@ -211,6 +211,7 @@ mod tests {
             detail: String::new(),
             help: None,
             effect: FailureEffect::NotDone,
+            kind: None,
         };
         let problem = health_problem(&[], &[error]);
         assert_eq!(problem.unwrap(), "1 host could not be checked afterwards.");

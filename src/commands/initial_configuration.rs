@@ -8,13 +8,13 @@ use std::path::Path;
 use std::str::FromStr;
 
 use clap::Args as ClapArgs;
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError};
 use quorate_providers::etcd::adopt::Runner;
 use quorate_providers::etcd::health::preflight;
-use quorate_providers::etcd::release::{CHECKSUM_MISMATCH, DEFAULT_VERSION};
+use quorate_providers::etcd::release::DEFAULT_VERSION;
 use quorate_providers::modules::runner_for;
 
 use super::initial_kubernetes::KubernetesArgs;
@@ -160,7 +160,7 @@ fn fetch_release(context: &Context, facts: &[Value], mirror: Option<&str>) -> Re
     let fetched = architectures.into_iter().try_for_each(|arch| store.fetch_default(arch, mirror));
     fetched.map_err(|error| {
         let detail = format!("{} No configuration was written.", error.detail);
-        if error.summary == CHECKSUM_MISMATCH {
+        if error.kind == Some(ErrorKind::ChecksumMismatch) {
             return Diagnostic { detail, ..error }.into();
         }
         let help = "Check the network and HTTPS_PROXY, or pass -etcd-mirror with a URL or directory \

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use quorate_engine::config::Missing;
 use quorate_engine::config_graph::build;
-use quorate_engine::diag::{Diagnostic, Fault};
+use quorate_engine::diag::{Diagnostic, ErrorKind, Fault};
 use quorate_engine::offline;
 use quorate_engine::plan::PlanOptions;
 
@@ -19,7 +19,6 @@ use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{offline_inputs, peek_at, warn_about_plan};
 use crate::signing::KeyFile;
-use crate::store_errors::CANNOT_VERIFY;
 use crate::view::notice::notices;
 use crate::{backend, recipients, releases, trust};
 
@@ -67,7 +66,12 @@ pub fn run(
 /// after the merge. That is a verdict on the change, unlike a backend that cannot be read.
 fn as_verdict(stop: impl Into<Stop>) -> Stop {
     match stop.into() {
-        Stop::Failed(error) if [CANNOT_VERIFY, trust::UNTRUSTED].contains(&error.summary) => {
+        Stop::Failed(error)
+            if matches!(
+                error.kind,
+                Some(ErrorKind::UnverifiedState | ErrorKind::UntrustedSetting)
+            ) =>
+        {
             Stop::Failed(Box::new(Diagnostic { fault: Fault::User, ..*error }))
         }
         stop => stop,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::diag::{Diagnostic, ErrorKind, Severity};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
@@ -15,7 +15,6 @@ use quorate_providers::etcd::health::report::{Report, Request, report};
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost};
 use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_providers::transport::connection::{Connection, Transport};
-use quorate_providers::transport::error::WRONG_USER;
 use serde_json::{Value as Json, json};
 
 use crate::args::duration;
@@ -105,7 +104,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     for error in &failed {
         let mut diagnostic = error.diagnostic();
         if let Some(name) = &args.host
-            && error.summary == WRONG_USER
+            && error.kind == Some(ErrorKind::WrongUser)
         {
             let address = ssh_host(name).address();
             let help = format!("Pass the user named above:\n  quorate status USER@{address}");

@@ -2,7 +2,7 @@
 
 use std::any::Any;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use crate::payload::Payload;
 use crate::source::Span;
@@ -27,6 +27,29 @@ pub enum Fault {
     Bug,
 }
 
+/// The errors that a caller handles. It recognizes them by this, and never by their wording.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ErrorKind {
+    /// A variable's value fails a validation rule.
+    ValidationFailed,
+    /// A setting needs a grant that the operator has not given.
+    UntrustedSetting,
+    /// The signature of the state cannot be verified.
+    UnverifiedState,
+    /// A download does not have its expected checksum.
+    ChecksumMismatch,
+    /// A cloud image refuses the SSH user, and names its own.
+    WrongUser,
+    /// A host has not run a test pod.
+    TestPodFailed,
+    /// No member runs on a host.
+    NoMember,
+    /// Quorum is lost, or cannot be confirmed.
+    NoQuorum,
+    /// The members of a cluster have different data.
+    InconsistentData,
+}
+
 /// An error or warning for the user.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Diagnostic {
@@ -34,6 +57,8 @@ pub struct Diagnostic {
     pub severity: Severity,
     /// The category of the cause.
     pub fault: Fault,
+    /// Identifies the error to a caller that handles it.
+    pub kind: Option<ErrorKind>,
     /// The title. It is the same for every occurrence of a problem, so that users recognize it.
     pub summary: &'static str,
     /// The full description of the problem and how to fix it.
@@ -85,6 +110,7 @@ impl Diagnostic {
         Diagnostic {
             severity: Severity::Error,
             fault: Fault::User,
+            kind: None,
             summary,
             detail: detail.into(),
             address: None,
@@ -121,6 +147,11 @@ impl Diagnostic {
     /// Creates an error caused by a bug in Quorate.
     pub fn bug(summary: &'static str, detail: impl Into<String>) -> Self {
         Diagnostic { fault: Fault::Bug, ..Self::error(summary, detail) }
+    }
+
+    /// Sets the kind by which callers recognize the error.
+    pub fn of_kind(self, kind: ErrorKind) -> Self {
+        Diagnostic { kind: Some(kind), ..self }
     }
 
     /// Underlines a part of the configuration.

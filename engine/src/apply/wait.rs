@@ -221,6 +221,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             detail: format!("{} failed after {elapsed:.1} s: {why}", title(self.step)),
             help: help.map(str::to_owned),
             effect: FailureEffect::NotDone,
+            kind: None,
         };
         WaitError::Failed { error, is_refused: true }
     }

@@ -5,14 +5,11 @@ use super::scope::ModuleScope;
 use super::{EvalMode, Evaluator, NodeRef};
 use crate::addr::ModulePath;
 use crate::config::{Output, Validation, Variable};
-use crate::diag::{Diagnostic, Diagnostics, Reported};
+use crate::diag::{Diagnostic, Diagnostics, ErrorKind, Reported};
 use crate::eval::{evaluate, referenced_values};
 use crate::source::Span;
 use crate::suggest::did_you_mean;
 use crate::value::{Text, Type, Value};
-
-/// The summary of the error for a failed validation rule.
-const VALIDATION_FAILED: &str = "Invalid value for variable";
 
 /// The value assigned to a variable, and the location of the assignment.
 type Given = Option<(Value, Span)>;
@@ -84,7 +81,7 @@ impl Evaluator<'_> {
 
     /// Moves a validation error to the caller's argument, and names the rule in the help text.
     fn relocate_to_argument(&self, error: Diagnostic, argument: Span) -> Diagnostic {
-        if error.summary != VALIDATION_FAILED {
+        if error.kind != Some(ErrorKind::ValidationFailed) {
             return error;
         }
         let Some(rule) = error.span else { return error };
@@ -107,7 +104,9 @@ impl Evaluator<'_> {
                 continue;
             }
             let detail = message(rule, scope, diagnostics)?;
-            let mut error = Diagnostic::error(VALIDATION_FAILED, detail).at(rule.condition.span());
+            let mut error = Diagnostic::error("Invalid value for variable", detail)
+                .of_kind(ErrorKind::ValidationFailed)
+                .at(rule.condition.span());
             error.values = referenced_values(&rule.condition, scope);
             result = Err(diagnostics.error(error));
         }

@@ -14,7 +14,7 @@ use crate::diag::Diagnostic;
 use crate::lost_host::Remains;
 use crate::resource::{DestroyRequest, Planned, Seen, WaitStatus};
 use crate::value::{Text, Value};
-use crate::world::{Ask, Op, Query, Reply, Step};
+use crate::world::{Ask, FailureKind, Op, Query, Reply, Step};
 
 /// Maps the objects of a resource type to cluster members.
 pub trait Membership: Send + Sync {
@@ -143,6 +143,8 @@ pub enum ProbeResult {
     Down(Option<MemberIds>),
     /// The member is running, but the member list query was rejected or timed out.
     QueryFailed {
+        /// The kind of the failure.
+        kind: FailureKind,
         /// Why the query failed.
         why: Text,
         /// When the last CA that the member trusts expires, in Unix seconds.
@@ -299,6 +301,8 @@ pub enum ClusterCondition {
     QueryFailed {
         /// The name of the member.
         member: Text,
+        /// The kind of the failure.
+        kind: FailureKind,
         /// Why the query failed.
         why: Text,
         /// When the last CA that the member trusts expires, in Unix seconds.
@@ -479,11 +483,12 @@ fn peer_urls(attrs: Option<&Value>, membership: &dyn Membership) -> Vec<Text> {
 }
 
 fn query_failure(report: &MemberReport) -> Option<ClusterCondition> {
-    let Some(ProbeResult::QueryFailed { why, trusted_until, .. }) = &report.probe else {
+    let Some(ProbeResult::QueryFailed { kind, why, trusted_until, .. }) = &report.probe else {
         return None;
     };
     Some(ClusterCondition::QueryFailed {
         member: report.identity.name.clone(),
+        kind: *kind,
         why: why.clone(),
         trusted_until: *trusted_until,
     })

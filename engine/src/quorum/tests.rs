@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::addr::InstanceAddr;
 use crate::value::{Text, Value};
-use crate::world::{Ask, Reply};
+use crate::world::{Ask, FailureKind, Reply};
 
 use MemberChangeKind::{Join, Leave, Restart};
 
@@ -220,8 +220,12 @@ fn derives_cluster_condition_from_probe_results() {
         panic!("the votes differ")
     };
     assert_eq!(lists["b"], names(&["a (a at a, learner)", "b (b at b)"]));
-    let rejecting =
-        ProbeResult::QueryFailed { why: "it is locked".into(), trusted_until: 7, has_leader: true };
+    let rejecting = ProbeResult::QueryFailed {
+        kind: FailureKind::Other,
+        why: "it is locked".into(),
+        trusted_until: 7,
+        has_leader: true,
+    };
     let rejecting = [("a", down.clone()), ("b", Some(rejecting))];
     assert!(matches!(
         condition(&rejecting),
@@ -506,7 +510,12 @@ fn edited_view(own: &str, edit: fn(&mut MemberView)) -> ProbeResult {
 }
 
 fn failed_query(has_leader: bool) -> ProbeResult {
-    ProbeResult::QueryFailed { why: "it timed out".into(), trusted_until: 7, has_leader }
+    ProbeResult::QueryFailed {
+        kind: FailureKind::Other,
+        why: "it timed out".into(),
+        trusted_until: 7,
+        has_leader,
+    }
 }
 
 #[test]

@@ -58,7 +58,7 @@ impl Memory {
 
 fn world_error(what: &str) -> WorldError {
     let effect = FailureEffect::Unknown;
-    WorldError { summary: "Broken", detail: what.to_owned(), help: None, effect }
+    WorldError { summary: "Broken", detail: what.to_owned(), help: None, effect, kind: None }
 }
 
 #[async_trait::async_trait]

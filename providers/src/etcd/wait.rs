@@ -17,7 +17,7 @@ use quorate_engine::quorum::{
 };
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, RequestFailure, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -444,19 +444,20 @@ fn accepts_connections(member: &str, poll: &Poll<'_>) -> WaitStatus {
     match accepts_clients(member, poll).and_then(|()| accepts_peers(poll)) {
         Ok(()) => WaitStatus::Met,
         // etcd loads its certificates at every handshake, so waiting would not help.
-        Err(why) if etcd_api::is_certificate_error(&why) => WaitStatus::Failed(why),
-        Err(why) => WaitStatus::Pending(why),
+        Err(failure) if failure.kind.is_certificate_error() => WaitStatus::Failed(failure.message),
+        Err(failure) => WaitStatus::Pending(failure.message),
     }
 }
 
-fn accepts_clients(member: &str, poll: &Poll<'_>) -> Result<(), String> {
+fn accepts_clients(member: &str, poll: &Poll<'_>) -> Result<(), RequestFailure> {
     for response in &poll.members {
         // A denial comes after a successful handshake.
         if etcd_api::Denial::of(&response.status_reply).is_some() {
             continue;
         }
         if let Err(why) = &response.status {
-            return Err(format!("{member} {why}"));
+            let kind = etcd_api::failure_kind(&response.status_reply);
+            return Err(kind.with_message(format!("{member} {why}")));
         }
     }
     Ok(())
@@ -487,7 +488,9 @@ pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Condition::NoLeader { .. } => explained(WaitStatus::Met),
         Condition::Mounted { .. } => met_or_pending(is_mounted(poll)),
         Condition::Formed => met_or_pending(all_are_up(poll)),
-        Condition::PortsOpen => met_or_pending(accepts_peers(poll)),
+        Condition::PortsOpen => {
+            met_or_pending(accepts_peers(poll).map_err(|failure| failure.message))
+        }
         Condition::LogWritten => met_or_pending(has_written_log(poll)),
         Condition::Accepted { member } => accepts_connections(&member, poll),
         Condition::QuorumWithout { change, cluster, is_down } => {
@@ -710,9 +713,11 @@ impl Identity {
 }
 
 /// Checks that a peer can open a new connection. Existing connections would hide a failure.
-fn accepts_peers(poll: &Poll<'_>) -> Result<(), String> {
+fn accepts_peers(poll: &Poll<'_>) -> Result<(), RequestFailure> {
     match poll.peer_failures.first() {
-        Some(why) => Err(format!("a peer connection failed: {why}")),
+        Some(failure) => {
+            Err(failure.kind.with_message(format!("a peer connection failed: {failure}")))
+        }
         None => Ok(()),
     }
 }
@@ -745,7 +750,7 @@ fn healthy<'p>(old: Option<&str>, poll: &'p Poll<'_>) -> Result<&'p Response, St
         return Err(format!("etcd {old} is still running"));
     }
     response.health().map_err(|why| format!("etcd {why}"))?;
-    accepts_peers(poll)?;
+    accepts_peers(poll).map_err(|failure| failure.message)?;
     Ok(response)
 }
 
@@ -781,13 +786,31 @@ mod tests {
                 "{outcome:?}"
             );
         }
-        let refused = back("c", "a", 20, Reply::Failed("bad certificate".to_owned()));
+        let refused = back("c", "a", 20, Reply::failed("bad certificate"));
         assert!(matches!(&refused, WaitStatus::Pending(why) if why.contains("bad certificate")));
     }
 
     #[test]
+    fn only_a_refused_handshake_ends_the_wait_for_a_new_certificate() {
+        use quorate_engine::world::FailureKind;
+
+        let host = crate::testing::host("alerts-db-1");
+        for call in [Call::Status, Call::PeerProbe] {
+            let ask = Credentials::healthcheck("/").ask(&host, call, "https://alerts.example");
+            let step = until_accepted(&host, "alerts-db-1", vec![ask]);
+            let after = |kind: FailureKind| {
+                awaited(&step, &[Reply::Failed(kind.with_message("no answer within 10 seconds"))])
+            };
+            assert!(matches!(after(FailureKind::Other), WaitStatus::Pending(_)));
+            assert!(matches!(after(FailureKind::ClosedAfterHandshake), WaitStatus::Pending(_)));
+            assert!(matches!(after(FailureKind::HandshakeFailed), WaitStatus::Failed(_)));
+            assert!(matches!(after(FailureKind::ClientRejected), WaitStatus::Failed(_)));
+        }
+    }
+
+    #[test]
     fn gate_stays_closed_while_every_query_fails() {
-        let failed = Reply::Failed("no answer within 10 seconds".to_owned());
+        let failed = Reply::failed("no answer within 10 seconds");
         for is_recovery in [false, true] {
             let restart = MemberChange::new(MemberChangeKind::Restart, "m", "");
             let change = MemberChange { is_recovery, ..restart };

@@ -50,7 +50,7 @@ impl ServiceApi for EtcdClient {
             let (reply, completes_change) = match session.next(&change, &endpoints).await? {
                 Next::Done => return Ok(Reply::Done),
                 Next::Refused(why) => return Err(refused(caller, &change, &why, PLAN_AGAIN)),
-                Next::NotYet(why) => (Reply::Failed(why), false),
+                Next::NotYet(why) => (Reply::failed(why), false),
                 // The next iteration checks the member list to see whether the change took effect.
                 Next::Send { endpoint, rpc } => {
                     (session.call(&endpoint, &rpc, LIMIT).await?, false)

@@ -141,8 +141,7 @@ async fn authenticate(login: &Login, channel: &Channel) -> Result<Token, Reply> 
     let token = pb::AuthenticateResponse::decode(&**body)
         .ok()
         .and_then(|response| response.token.parse().ok());
-    let mut token: Token =
-        token.ok_or_else(|| Reply::Failed("its token is malformed".to_owned()))?;
+    let mut token: Token = token.ok_or_else(|| Reply::failed("its token is malformed"))?;
     token.set_sensitive(true);
     Ok(token)
 }

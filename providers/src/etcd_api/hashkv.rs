@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::diag::ErrorKind;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
 use quorate_engine::world::{Reply, WorldError};
@@ -14,8 +15,7 @@ use crate::transport::{error, sh};
 
 /// How often to try. A compaction between two hashes makes them incomparable.
 const ATTEMPTS: usize = 3;
-pub(crate) const MISMATCH: &str = "etcd members have inconsistent data";
-const COMPACTED: &str = "is at another compact revision";
+const MISMATCH: &str = "etcd members have inconsistent data";
 const NO_MAJORITY: &str = "No majority shows which data is right. Run `quorate status -hashkv`, with \
     all members started. If it names none, restore a snapshot that `quorate snapshot verify` has \
     proven. If you know which member is right, stop the others and run `quorate restore`, with their \
@@ -29,7 +29,16 @@ pub(crate) struct Comparison {
     /// By name. A member has no hash if it has applied all entries, but lacks that revision.
     hashes: BTreeMap<String, Option<u32>>,
     /// Why each of the other voters was not compared.
-    missing: BTreeMap<String, String>,
+    missing: BTreeMap<String, NotCompared>,
+}
+
+/// Why a member's hash was not compared. It is worded to follow the member's name.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum NotCompared {
+    #[error("is at another compact revision")]
+    Compacted,
+    #[error("{0}")]
+    QueryFailed(String),
 }
 
 impl DataHash {
@@ -40,16 +49,17 @@ impl DataHash {
     }
 
     /// Reads the reply to that request. Returns `None` if the member lacks the revision.
-    pub(crate) fn counterpart(&self, reply: &Reply) -> Result<Option<u32>, String> {
+    pub(crate) fn counterpart(&self, reply: &Reply) -> Result<Option<u32>, NotCompared> {
         let other = match Rejection::of(reply) {
             Some(Rejection::FutureRevision) => return Ok(None),
-            Some(Rejection::Compacted) => return Err(COMPACTED.to_owned()),
-            _ => requests::data_hash(Some(reply), self.request())?,
+            Some(Rejection::Compacted) => return Err(NotCompared::Compacted),
+            _ => requests::data_hash(Some(reply), self.request())
+                .map_err(NotCompared::QueryFailed)?,
         };
         let is_comparable =
             other.revision == self.revision && other.compact_revision == self.compact_revision;
         if !is_comparable {
-            return Err(COMPACTED.to_owned());
+            return Err(NotCompared::Compacted);
         }
         Ok(Some(other.hash))
     }
@@ -86,7 +96,7 @@ impl Comparison {
                 }
                 let hash = match revision {
                     Ok(_) => comparison.hash(|call| ask(call, url.clone())).await,
-                    Err(why) => Err(why.clone()),
+                    Err(why) => Err(NotCompared::QueryFailed(why.clone())),
                 };
                 match hash {
                     Ok(hash) => {
@@ -98,7 +108,8 @@ impl Comparison {
                 }
             }
             // A difference is final. Another attempt helps only if a compaction came between.
-            let was_compacted = comparison.missing.values().any(|why| why == COMPACTED);
+            let was_compacted =
+                comparison.missing.values().any(|why| *why == NotCompared::Compacted);
             if comparison.differs(&[]) || !was_compacted {
                 break;
             }
@@ -106,17 +117,17 @@ impl Comparison {
         comparison
     }
 
-    async fn hash<F>(&mut self, ask: impl Fn(Call) -> F) -> Result<Option<u32>, String>
+    async fn hash<F>(&mut self, ask: impl Fn(Call) -> F) -> Result<Option<u32>, NotCompared>
     where
         F: Future<Output = Reply>,
     {
         // After a linearizable read, the member has applied all that the first one had.
-        requests::health(Some(&ask(Call::Health).await))?;
+        requests::health(Some(&ask(Call::Health).await)).map_err(NotCompared::QueryFailed)?;
         if let Some(first) = self.first {
             return first.counterpart(&ask(Call::HashKv { revision: first.request() }).await);
         }
         let reply = ask(Call::HashKv { revision: 0 }).await;
-        let first = requests::data_hash(Some(&reply), 0)?;
+        let first = requests::data_hash(Some(&reply), 0).map_err(NotCompared::QueryFailed)?;
         self.first = Some(first);
         Ok(Some(first.hash))
     }
@@ -165,7 +176,8 @@ impl Comparison {
         if minority.is_empty() {
             let names = self.hashes.keys().cloned().collect::<Vec<_>>().join(", ");
             let detail = format!("At revision {revision}, {names} do not all have the same data.");
-            return error::world(MISMATCH, detail, NO_MAJORITY);
+            return error::world(MISMATCH, detail, NO_MAJORITY)
+                .of_kind(ErrorKind::InconsistentData);
         }
         let names = minority.join(", ");
         let replaceable = minority.iter().filter_map(|name| addrs.get(name));
@@ -180,7 +192,7 @@ impl Comparison {
         }
         let detail =
             format!("At revision {revision}, the data of {names} differs from the majority.");
-        error::world(MISMATCH, detail, &help)
+        error::world(MISMATCH, detail, &help).of_kind(ErrorKind::InconsistentData)
     }
 
     /// Says which members were not compared, other than those that are known to be `down`.

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use prost::Message;
 use quorate_engine::quorum::{ClusterId, MemberId, MemberIds};
-use quorate_engine::world::{Ask, Host, Query, Reply};
+use quorate_engine::world::{Ask, FailureKind, Host, Query, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -17,7 +17,6 @@ use crate::transport::services::LIMIT;
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 pub(crate) const NO_LEADER: &str = "has no leader";
-const DENIES_ACCESS: &str = "denies access";
 const NOT_ETCD: &str = "cannot be queried: the response is not from etcd";
 
 /// Paths of the TLS files on a host that are used to connect to etcd.
@@ -293,21 +292,13 @@ pub(crate) fn header(reply: Option<&Reply>) -> Option<Header> {
     Header::of(read::<pb::RangeResponse>(reply).ok()?.header).ok()
 }
 
-/// Returns true if the error of a parser in this module is a [`Denial`].
-pub(crate) fn is_auth_error(why: &str) -> bool {
-    why.contains(DENIES_ACCESS)
-}
-
-/// Returns true if either side rejected the other's certificate.
-pub(crate) fn is_certificate_error(why: &str) -> bool {
-    ["alert", "invalid peer certificate", "the server's certificate"]
-        .iter()
-        .any(|text| why.contains(text))
-}
-
-/// Returns true if the server has rejected the client's certificate, with an alert or without one.
-pub(crate) fn is_client_rejected(why: &str) -> bool {
-    why.contains("rejected the client certificate")
+/// Classifies a reply that a parser in this module has not accepted.
+pub(crate) fn failure_kind(reply: &Reply) -> FailureKind {
+    match reply {
+        Reply::Failed(failure) => failure.kind,
+        _ if Denial::of(reply).is_some() => FailureKind::AccessDenied,
+        _ => FailureKind::Other,
+    }
 }
 
 /// Returns the body of a successful response.
@@ -318,7 +309,8 @@ pub(crate) fn success_body(reply: &Reply) -> Result<&[u8], String> {
     match reply {
         Reply::Message(body) | Reply::Http { status: 200, body } => Ok(body),
         Reply::Http { status, .. } => Err(format!("unexpected HTTP status {status}")),
-        Reply::Rejected { message: why, .. } | Reply::Failed(why) => Err(why.clone()),
+        Reply::Rejected { message, .. } => Err(message.clone()),
+        Reply::Failed(failure) => Err(failure.message.clone()),
         _ => Err("no response".to_owned()),
     }
 }
@@ -328,7 +320,7 @@ fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
         return Err("is unreachable".to_owned());
     };
     if let Some(denial) = Denial::of(reply) {
-        return Err(format!("{DENIES_ACCESS}: {denial}"));
+        return Err(format!("denies access: {denial}"));
     }
     if Rejection::of(reply) == Some(Rejection::Learner) {
         return Err("is a learner, so the query needs a voting member".to_owned());
@@ -384,6 +376,6 @@ mod tests {
             assert_eq!(health(Reply::Message(body.into())).unwrap_err(), NOT_ETCD);
         }
         // This error comes from the transport, not from etcd.
-        assert!(health(Reply::Failed("permission denied".to_owned())).is_err());
+        assert!(health(Reply::failed("permission denied")).is_err());
     }
 }

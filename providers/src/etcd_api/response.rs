@@ -1,7 +1,7 @@
 //! What a member reports about itself, as probes, checks, waits and `adopt` all read it.
 
 use quorate_engine::quorum::MemberView;
-use quorate_engine::world::{Host, Op, Query, Reply, Step};
+use quorate_engine::world::{FailureKind, Host, Op, Query, Reply, RequestFailure, Step};
 use serde::Deserialize as _;
 
 use super::requests::{self, Call, MemberList, NO_LEADER, Request, Status};
@@ -61,8 +61,8 @@ impl Response {
 pub(crate) struct Poll<'r> {
     /// The members, in the order of their status queries.
     pub members: Vec<Response>,
-    /// A description of each failed connection to a peer port. A closed port is no failure.
-    pub peer_failures: Vec<String>,
+    /// Each failed connection to a peer port. A closed port is no failure.
+    pub peer_failures: Vec<RequestFailure>,
     pub metrics: Vec<&'r Reply>,
     /// The member's unit, its processes, or the processes that lock its data.
     pub process: Option<&'r Reply>,
@@ -116,7 +116,8 @@ impl<'r> Poll<'r> {
                     poll.missing_mount = mount.as_str()
                 }
                 (Query::Unmet(_), Reply::Value(why)) => {
-                    poll.peer_failures.extend(why.as_str().map(|why| format!("{} {why}", ask.host)))
+                    let message = format!("{} {}", ask.host, why.as_str().unwrap_or_default());
+                    poll.peer_failures.push(FailureKind::Other.with_message(message));
                 }
                 (Query::RaftLog { .. }, Reply::Done) => poll.has_wal = true,
                 (Query::File { .. }, Reply::Absent) => poll.lacks_file = true,
@@ -130,7 +131,8 @@ impl<'r> Poll<'r> {
                 (Call::Status, _) => poll.members.push(answered.response_of_member(&calls)),
                 (Call::Metrics, _) => poll.metrics.push(reply),
                 (Call::PeerProbe, Err(why)) if **reply != Reply::Absent => {
-                    poll.peer_failures.push(format!("{host} cannot connect to {endpoint}: {why}"))
+                    let message = format!("{host} cannot connect to {endpoint}: {why}");
+                    poll.peer_failures.push(requests::failure_kind(reply).with_message(message));
                 }
                 _ => {}
             }

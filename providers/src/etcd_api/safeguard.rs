@@ -64,7 +64,7 @@ impl Session<'_> {
         urls: &BTreeSet<String>,
     ) -> Result<Reply, WorldError> {
         let ask = |call, url: String| async move {
-            self.ask(call, &url).await.unwrap_or_else(|error| Reply::Failed(error.detail))
+            self.ask(call, &url).await.unwrap_or_else(|error| Reply::failed(error.detail))
         };
         let mut voters = Vec::new();
         for url in urls {

@@ -68,13 +68,21 @@ record! {
 }
 
 record! {
+    /// A process that listens on a port, and its systemd service if it has one.
+    pub(crate) struct Listener {
+        process: String,
+        unit: Option<String>,
+    }
+}
+
+record! {
     /// Conditions that could interfere with a new etcd member or the kubelet that runs it.
     pub(crate) struct PreflightFacts {
         kubernetes_node: Option<bool>,
         kubeadm_files: Option<Vec<String>>,
         manifests: Option<Vec<String>>,
         kubelet_drop_ins: Option<Vec<String>>,
-        listeners: Option<BTreeMap<String, String>>,
+        listeners: Option<BTreeMap<String, Listener>>,
         free_mib: Option<i64>,
         room_for_copy: Option<bool>,
     }

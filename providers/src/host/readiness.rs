@@ -11,7 +11,7 @@ use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
 use super::data::Inputs;
-use super::facts::Facts;
+use super::facts::{Facts, Listener};
 
 /// The problems that keep a host from running a component, each with its remediation.
 pub(crate) struct Readiness {
@@ -59,12 +59,12 @@ pub(crate) fn port_conflict(
         address.port() == wanted.port() && (any || address.ip() == wanted.ip())
     };
     let mut listeners = facts.readiness.as_ref()?.listeners.iter().flatten();
-    let is_own =
-        |who: &str| own_unit.is_some() && who.split_once(", ").map(|(_, unit)| unit) == own_unit;
-    let (_, who) =
-        listeners.find(|(address, who)| address.parse().is_ok_and(conflicts) && !is_own(who))?;
-    let remediation = match who.split(',').next() {
-        Some("etcd") => {
+    let is_own = |listener: &Listener| own_unit.is_some() && listener.unit.as_deref() == own_unit;
+    let (_, Listener { process, unit }) = listeners
+        .find(|(address, listener)| address.parse().is_ok_and(conflicts) && !is_own(listener))?;
+    let who = unit.as_ref().map_or_else(|| process.clone(), |unit| format!("{process}, {unit}"));
+    let remediation = match process.as_str() {
+        "etcd" => {
             "an etcd member that is not in this state is running there. To adopt its cluster, run \
              `quorate adopt HOST` in an empty directory. Stop it only if it has been removed from \
              its cluster, or if a package started it automatically and nothing uses it"
@@ -87,8 +87,6 @@ pub(crate) fn of(
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use quorate_engine::value::Type;
-
     use super::*;
     use crate::attrs;
 
@@ -111,7 +109,10 @@ pub(crate) mod tests {
     }
 
     pub(crate) fn listener(address: &'static str) -> (&'static str, Value) {
-        readiness("listeners", Value::map(Type::String, [(address, "socat".into())]))
+        readiness(
+            "listeners",
+            Value::object([(address, Value::object([("process", "socat".into())]))]),
+        )
     }
 
     #[test]

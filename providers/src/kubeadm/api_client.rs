@@ -148,7 +148,7 @@ impl ApiServerCall {
         match &self.api_server {
             Call::Access => {
                 let checked = tokio::time::timeout(scaled(2 * LIMIT), client.access()).await;
-                checked.unwrap_or_else(|_| Ok(Reply::Failed("the request timed out".to_owned())))
+                checked.unwrap_or_else(|_| Ok(Reply::failed("the request timed out")))
             }
             Call::Settings => {
                 let json = json!(client.settings().await).to_string();
@@ -311,7 +311,7 @@ fn response_body(reply: &Reply) -> Result<Json, String> {
             };
             if (200..300).contains(status) { Ok(json) } else { Err(message()) }
         }
-        Reply::Failed(why) => Err(why.clone()),
+        Reply::Failed(failure) => Err(failure.message.clone()),
         _ => Err("the API server is unreachable".to_owned()),
     }
 }

@@ -207,7 +207,7 @@ impl Resource for KubeadmExternalEtcd {
         let Ok(etcd) = UsedEtcd::read(attrs) else { return Vec::new() };
         let nodes = Observed::of(&etcd, replies);
         let failure = |node: &Observed<'_>| match node.access {
-            Reply::Failed(why) => Some((node.name.clone(), why.clone())),
+            Reply::Failed(failure) => Some((node.name.clone(), failure.message.clone())),
             _ => Some((node.name.clone(), node.denial()?)),
         };
         let failures: BTreeMap<String, String> = nodes.iter().filter_map(failure).collect();

@@ -129,7 +129,7 @@ fn has_started(replies: &[Reply]) -> WaitStatus {
         [process, readiness] if is_ready(process, readiness) => return WaitStatus::Met,
         [process, _] if !node::runs(process) => "the kubelet has not started it".to_owned(),
         [_, Reply::Http { status, .. }] => format!("/readyz returns status {status}"),
-        [_, Reply::Failed(why)] => why.clone(),
+        [_, Reply::Failed(failure)] => failure.message.clone(),
         [_, Reply::Value(why)] => why.as_str().unwrap_or_default().to_owned(),
         _ => "it is not listening yet".to_owned(),
     };

@@ -227,7 +227,7 @@ impl Readiness {
                 Readiness::NotReady(format!("/readyz returns status {status}"))
             }
             Some(Reply::Absent) => Readiness::NotReady("it is not listening".to_owned()),
-            Some(Reply::Failed(why)) => Readiness::Unknown(why.clone()),
+            Some(Reply::Failed(failure)) => Readiness::Unknown(failure.message.clone()),
             Some(Reply::Value(why)) => Readiness::Unknown(why.as_str().unwrap_or_default().into()),
             _ => Readiness::Unknown("there was no reply".to_owned()),
         }
@@ -241,8 +241,7 @@ mod tests {
     #[test]
     fn failed_query_does_not_count_as_not_ready() {
         let http = |status| Reply::Http { status, body: b"".as_slice().into() };
-        for reply in [http(401), Reply::Failed("timed out".into()), Reply::Value("no file".into())]
-        {
+        for reply in [http(401), Reply::failed("timed out"), Reply::Value("no file".into())] {
             assert!(matches!(Readiness::of(Some(&reply)), Readiness::Unknown(_)), "{reply:?}");
         }
         for reply in [http(403), http(500), Reply::Absent] {

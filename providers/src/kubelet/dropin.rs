@@ -206,9 +206,10 @@ fn restart_note(request: &PlanRequest<'_>, planned: &Planned) -> Option<String> 
     request.renew.then(|| "the new kubelet may restart its pods".to_owned())
 }
 
-fn driver_in_file(object: &Value) -> Option<&str> {
-    let mut lines = attrs::text(object, Names::<Inputs>::config)?.lines();
-    lines.find_map(|line| line.strip_prefix("cgroupDriver: ")).map(str::trim)
+fn driver_in_file(object: &Value) -> Option<String> {
+    let yaml = attrs::text(object, Names::<Inputs>::config)?;
+    let config: serde_json::Value = serde_saphyr::from_str(yaml).ok()?;
+    config["cgroupDriver"].as_str().map(str::to_owned)
 }
 
 /// Returns true if an object is the drop-in of a kubelet that runs, and changes from the cgroup
@@ -217,8 +218,8 @@ pub(crate) fn leaves_systemd_driver(before: Option<&Value>, after: Option<&Value
     let Some(before) = before else { return false };
     let is_running = attrs::text(before, Names::<Inputs>::unit) == Some(RUNNING);
     is_running
-        && driver_in_file(before) == Some("systemd")
-        && after.and_then(driver_in_file) == Some("cgroupfs")
+        && driver_in_file(before).as_deref() == Some("systemd")
+        && after.and_then(driver_in_file).as_deref() == Some("cgroupfs")
 }
 
 /// The planned object and its files.

@@ -9,9 +9,28 @@ use quorate_engine::world::{Host, Op, Query, Reply, Step};
 use crate::advice::Advice;
 
 const KUBELET: &str = "kubelet.service";
-const BIND_ERRORS: [&str; 2] = ["address already in use", "cannot assign requested address"];
+const BIND_ERRORS: [&str; 2] = [PORT_IN_USE, "cannot assign requested address"];
+const PORT_IN_USE: &str = "address already in use";
 /// The length at which a message is truncated.
 const MAX_MESSAGE_LEN: usize = 800;
+
+/// A message from the log of a process that has exited.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Quote {
+    /// The message after an introduction, as in `etcd logged: ...`.
+    pub text: String,
+    /// True if the message says that another process has the port.
+    pub is_port_in_use: bool,
+}
+
+impl Quote {
+    fn new(introduction: &str, logged: &str) -> Quote {
+        Quote {
+            text: format!("{introduction}: {logged}"),
+            is_port_in_use: logged.contains(PORT_IN_USE),
+        }
+    }
+}
 
 /// Returns a query for the kubelet's log and, optionally, a static pod's log.
 pub(crate) fn query(pod: Option<&str>) -> Query {
@@ -54,12 +73,12 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
 
 /// Returns the last fatal message in a log reply, which says why a process exited or failed to
 /// start, along with a remediation if one is known.
-pub(crate) fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(String, Option<Advice>)> {
+pub(crate) fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(Quote, Option<Advice>)> {
     let messages = messages(query, reply)?;
     let last =
         messages.into_iter().rev().find(|message| message.severity >= Severity::CannotBind)?;
     let advice = corruption_advice(&last.text, logged_hash(reply));
-    Some((format!("{} logged: {}", last.source, last.text), advice))
+    Some((Quote::new(&format!("{} logged", last.source), &last.text), advice))
 }
 
 /// Returns the hash, the revision and the compact revision from etcd's last startup check.
@@ -324,9 +343,10 @@ mod tests {
         let pod =
             pod.map(|line| format!("2026-12-20T17:44:13.124833827Z stderr F {line}")).to_vec();
         let unit = vec![format!("{PULL} CrashLoopBackOff"), SWAP.replace("F1218", "I1218")];
-        let messages = last_fatal_message(&query(Some("etcd")), &Reply::Log { unit, pod }).unwrap();
+        let (quote, advice) =
+            last_fatal_message(&query(Some("etcd")), &Reply::Log { unit, pod }).unwrap();
         let line_text = "etcd logged: fatal error: fault".to_owned();
-        assert_eq!(messages, (line_text, Some(Advice::DamagedData)));
+        assert_eq!((quote.text, advice), (line_text, Some(Advice::DamagedData)));
         assert_eq!(
             corruption_advice("failed to open database: open db: permission denied", None),
             None
@@ -358,7 +378,7 @@ mod tests {
         let line = r#"{"level":"fatal","msg":"discovery failed","error":"listen tcp 10.0.0.6:2380: bind: cannot assign requested address"}"#;
         assert_eq!(parse_etcd_line(line).unwrap().severity, Severity::CannotBind);
         let log = Reply::Log { unit: vec![line.to_owned()], pod: Vec::new() };
-        assert!(last_fatal_message(&query(None), &log).unwrap().0.contains("cannot assign"));
+        assert!(last_fatal_message(&query(None), &log).unwrap().0.text.contains("cannot assign"));
     }
 
     /// Under systemd, etcd 3.4 logs messages without a severity marker.

@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use quorate_engine::diag::ErrorKind;
 use quorate_engine::timeout;
 use quorate_engine::world::{FailureEffect, Op, WorldError};
 
@@ -13,16 +14,10 @@ pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host 
     listening. If the login is only slow, raise ConnectTimeout and ServerAliveInterval in your \
     ssh_config, or set QUORATE_TIMEOUT_SCALE.";
 
-/// The summary of the error for a cloud image that refuses root, and names its own user.
-pub const WRONG_USER: &str = "Wrong SSH user";
-
-/// The summary of the error for a test pod that did not run.
-pub(crate) const TEST_POD_FAILED: &str = "Host cannot start a pod";
-
 /// An error about a host.
 pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> WorldError {
     let help = (!help.is_empty()).then(|| help.to_owned());
-    WorldError { summary, detail: detail.into(), help, effect: FailureEffect::NotDone }
+    WorldError { summary, detail: detail.into(), help, effect: FailureEffect::NotDone, kind: None }
 }
 
 /// Returns the error for a command that timed out on a host.
@@ -65,7 +60,7 @@ pub fn lost(host: &str, step: Option<&Op>, answer: &Answer) -> WorldError {
 
 /// Known reasons why a host fails to start a script: the words that its output must all contain, a
 /// summary, and a remediation. The first matching row wins.
-const REFUSALS: [(&[&str], &str, &str); 10] = [
+const REFUSALS: [(&[&str], &str, &str); 9] = [
     (&["expired"], "Password expired", EXPIRED),
     (&["change your password"], "Password expired", EXPIRED),
     (&["sudo:", "password"], "sudo requires a password", NOPASSWD),
@@ -78,17 +73,13 @@ const REFUSALS: [(&[&str], &str, &str); 10] = [
     (&["sudo", "not found"], "sudo is not installed", "Log in as root, or install sudo."),
     (&["not in the sudoers"], "sudo refused", SUDOERS),
     (&["not allowed to"], "sudo refused", SUDOERS),
-    (
-        &["login as the user"],
-        WRONG_USER,
-        "Connect as the user named above. In a configuration, set `user` of the `data.host`, or \
-         `host_user` of the module. In a command's argument, write USER@ADDRESS.",
-    ),
     (&["not found"], "Host cannot run scripts", TOOLS),
 ];
 const EXPIRED: &str = "Log in manually once to set a new password. If you do not know the old \
                        one, run `passwd USER` as root on the host's console.";
 const NOPASSWD: &str = "Give the user passwordless sudo: `USER ALL=(ALL) NOPASSWD: ALL`.";
+const OTHER_USER: &str = "Connect as the user named above. In a configuration, set `user` of the \
+    `data.host`, or `host_user` of the module. In a command's argument, write USER@ADDRESS.";
 const SUDOERS: &str = "Allow the user to become root, or log in as root.";
 const TOOLS: &str = "The SSH user needs sh and coreutils on the host.";
 /// Returns the error for a script that the login shell, sudo or a missing tool kept from starting.
@@ -112,6 +103,10 @@ pub(super) fn not_started(host: &str, answer: &Answer) -> WorldError {
     } else {
         format!("{host} reported:\n{output_tail}")
     };
+    // A cloud image refuses root, and names its own user.
+    if output_tail.contains("login as the user") {
+        return world("Wrong SSH user", detail, OTHER_USER).of_kind(ErrorKind::WrongUser);
+    }
     world(summary, detail, help)
 }
 
@@ -124,6 +119,18 @@ pub(crate) fn step_failed(host: &str, step: &str, output: &str) -> WorldError {
     world(summary, format!("{host}: `{step}` failed.{output_tail}"), help)
 }
 
+/// Returns the error for a step that was stopped at its time limit.
+pub(super) fn step_timed_out(host: &str, step: &str, output: &str) -> WorldError {
+    world("Command timed out", step_failed(host, step, output).detail, timeout::HELP)
+}
+
+/// Returns the error for a step that has refused a path which another user can replace.
+pub(super) fn untrusted_path(host: &str, step: &str, output: &str) -> WorldError {
+    let help = "Inspect the path with `namei -l`. If you trust it, make root the owner of each \
+                part, and remove write access for the group and others.";
+    world("Path is not controlled by root", step_failed(host, step, output).detail, help)
+}
+
 /// Returns the error for a test pod that did not run. Its output is about the kubelet, so the
 /// advice for Quorate's own commands does not fit.
 pub(crate) fn test_pod_failed(host: &str, step: &str, output: &str) -> WorldError {
@@ -132,7 +139,7 @@ pub(crate) fn test_pod_failed(host: &str, step: &str, output: &str) -> WorldErro
                 can make other changes first, such as the start of a member that is down, with \
                 `-target`.";
     let detail = step_failed(host, step, output).detail;
-    world(TEST_POD_FAILED, detail, help)
+    world("Host cannot start a pod", detail, help).of_kind(ErrorKind::TestPodFailed)
 }
 
 /// Returns a summary and a remediation for common errors from tools and the kernel.
@@ -160,13 +167,6 @@ fn diagnose(output: &str) -> (&'static str, &'static str) {
             "Permission denied",
             "The user lacks permission, or the file is immutable (check `lsattr`).",
         ),
-        (
-            "other than root can replace",
-            "Path is not controlled by root",
-            "Inspect the path with `namei -l`. If you trust it, make root the owner of each part, \
-             and remove write access for the group and others.",
-        ),
-        ("The command timed out", "Command timed out", timeout::HELP),
         ("invalid user", "No such user", "Create the user on the host first."),
         ("invalid group", "No such group", "Create the group on the host first."),
         ("not found", "Step failed on a host", "A dependency of this step is not installed."),
@@ -233,6 +233,7 @@ mod tests {
             let error = not_started("h1", &answer);
             assert_eq!(error.summary, summary, "{error:?}");
             assert_eq!(error.detail, format!("h1 reported:\n{}", answer.startup_output()));
+            assert_eq!(error.kind == Some(ErrorKind::WrongUser), summary == "Wrong SSH user");
             let blames_tools = error.help.is_some_and(|help| help.contains("coreutils"));
             assert_eq!(blames_tools, complaint.contains("not found"));
         }

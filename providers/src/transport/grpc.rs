@@ -64,7 +64,7 @@ impl Channel {
         tokio::spawn(connection);
         let scheme = if endpoint.tls { "https" } else { "http" };
         let origin = format!("{scheme}://{}", endpoint.authority()).parse();
-        let origin = origin.map_err(|error| HttpError::Failed(format!("{error}")))?;
+        let origin = origin.map_err(|error| HttpError::other(format!("{error}")))?;
         Ok(Channel(Grpc::with_origin(Sender(sender), origin)))
     }
 
@@ -119,7 +119,7 @@ async fn within<T>(
     result.map_err(|_| Reply::from(http::timed_out(limit)))?.map_err(|status| {
         // tonic also reports connection errors as a status, and only those have a source.
         match status.source() {
-            Some(cause) => Reply::Failed(chain(cause)),
+            Some(cause) => Reply::failed(chain(cause)),
             None => Reply::Rejected {
                 code: status.code().into(),
                 message: status.message().into(),

@@ -11,7 +11,7 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use quorate_engine::timeout::scaled;
-use quorate_engine::world::Reply;
+use quorate_engine::world::{FailureKind, Reply, RequestFailure};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::task::JoinHandle;
@@ -65,16 +65,23 @@ pub enum HttpError {
     /// Nothing listens, or the service is not ready.
     Absent,
     /// The service listens, but the connection fails, for example on a TLS or protocol error.
-    Failed(String),
+    Failed(RequestFailure),
 }
 
 impl HttpError {
+    /// Returns a failure that proves nothing about the service.
+    pub(super) fn other(message: String) -> HttpError {
+        HttpError::Failed(FailureKind::Other.with_message(message))
+    }
+
     /// Reinterprets an error that follows a TLS handshake, which has shown that a service listens.
     pub(super) fn after_handshake(self) -> HttpError {
         let closed =
             "the server closed the connection, possibly because it rejected the client certificate";
         match self {
-            HttpError::Absent => HttpError::Failed(closed.to_owned()),
+            HttpError::Absent => {
+                HttpError::Failed(FailureKind::ClosedAfterHandshake.with_message(closed))
+            }
             failure => failure,
         }
     }
@@ -84,7 +91,7 @@ impl From<HttpError> for Reply {
     fn from(error: HttpError) -> Reply {
         match error {
             HttpError::Absent => Reply::Absent,
-            HttpError::Failed(reason) => Reply::Failed(reason),
+            HttpError::Failed(failure) => Reply::Failed(failure),
         }
     }
 }
@@ -125,7 +132,7 @@ impl Connection {
             .header("host", self.endpoint.authority())
             .header("content-type", "application/json")
             .body(Full::new(Bytes::from(body)))
-            .map_err(|error| HttpError::Failed(error.to_string()))?;
+            .map_err(|error| HttpError::other(error.to_string()))?;
         let response = self.sender.send_request(request).await;
         let response = response.map_err(|error| from_hyper_error(&error))?;
         let status = response.status().as_u16();
@@ -147,14 +154,14 @@ pub(super) async fn secure(
 ) -> Result<TlsStream<Box<dyn Stream>>, HttpError> {
     let name = ServerName::try_from(host.clone());
     let name =
-        name.map_err(|_| HttpError::Failed(format!("`{host}` is not a valid server name")))?;
+        name.map_err(|_| HttpError::other(format!("`{host}` is not a valid server name")))?;
     TlsConnector::from(client).connect(name, stream).await.map_err(|error| from_io_error(&error))
 }
 
 /// Returns the error for a request that timed out.
 pub fn timed_out(limit: Duration) -> HttpError {
     let seconds = scaled(limit).as_secs();
-    HttpError::Failed(format!("no answer within {seconds} seconds (see QUORATE_TIMEOUT_SCALE)"))
+    HttpError::other(format!("no answer within {seconds} seconds (see QUORATE_TIMEOUT_SCALE)"))
 }
 
 /// Classifies a hyper error. In TLS 1.3, a certificate alert arrives only with the first response.
@@ -165,14 +172,14 @@ pub(super) fn from_hyper_error(error: &hyper::Error) -> HttpError {
         None if error.is_incomplete_message() || error.is_canceled() || error.is_closed() => {
             HttpError::Absent
         }
-        None => HttpError::Failed(chain(error)),
+        None => HttpError::other(chain(error)),
     }
 }
 
 /// Classifies a stream error. ssh closes a forwarded stream if nothing listens on the port.
 pub(super) fn from_io_error(error: &io::Error) -> HttpError {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        Some(rustls) => HttpError::Failed(tls_text(rustls)),
+        Some(rustls) => HttpError::Failed(tls_failure(rustls)),
         None => match error.kind() {
             io::ErrorKind::ConnectionRefused
             | io::ErrorKind::ConnectionReset
@@ -180,24 +187,26 @@ pub(super) fn from_io_error(error: &io::Error) -> HttpError {
             | io::ErrorKind::BrokenPipe
             | io::ErrorKind::NotConnected
             | io::ErrorKind::UnexpectedEof => HttpError::Absent,
-            _ => HttpError::Failed(error.to_string()),
+            _ => HttpError::other(error.to_string()),
         },
     }
 }
 
-/// Describes a TLS error in terms of certificates.
-fn tls_text(error: &rustls::Error) -> String {
+/// Classifies a TLS error, and describes it in terms of certificates.
+fn tls_failure(error: &rustls::Error) -> RequestFailure {
+    use FailureKind::{ClientRejected, HandshakeFailed, Other};
     use rustls::{AlertDescription, CertificateError, Error};
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
-            "the server's certificate is not signed by the given CA".to_owned()
+            HandshakeFailed.with_message("the server's certificate is not signed by the given CA")
         }
         Error::InvalidCertificate(
             CertificateError::Expired | CertificateError::ExpiredContext { .. },
-        ) => "the server's certificate has expired".to_owned(),
+        ) => HandshakeFailed.with_message("the server's certificate has expired"),
         Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-        ) => "the server's certificate is not valid for this name or address".to_owned(),
+        ) => HandshakeFailed
+            .with_message("the server's certificate is not valid for this name or address"),
         Error::AlertReceived(
             AlertDescription::BadCertificate
             | AlertDescription::UnknownCA
@@ -205,15 +214,19 @@ fn tls_text(error: &rustls::Error) -> String {
             | AlertDescription::CertificateRequired
             | AlertDescription::DecryptError
             | AlertDescription::AccessDenied,
-        ) => format!("the server rejected the client certificate ({error})"),
+        ) => ClientRejected
+            .with_message(format!("the server rejected the client certificate ({error})")),
         // Go sends this alert for both ends of the validity period.
         Error::AlertReceived(AlertDescription::CertificateExpired) => {
-            format!(
+            HandshakeFailed.with_message(format!(
                 "by its host's clock, the client certificate is expired or not yet valid ({error})"
-            )
+            ))
         }
-        Error::InvalidMessage(_) => "the server does not use TLS".to_owned(),
-        other => other.to_string(),
+        Error::InvalidMessage(_) => Other.with_message("the server does not use TLS"),
+        Error::InvalidCertificate(_) | Error::AlertReceived(_) => {
+            HandshakeFailed.with_message(error.to_string())
+        }
+        _ => Other.with_message(error.to_string()),
     }
 }
 
@@ -226,10 +239,13 @@ mod tests {
         use rustls::CertificateError::{BadSignature, Expired, NotValidForName, UnknownIssuer};
         let invalid = [BadSignature, Expired, NotValidForName, UnknownIssuer].map(Into::into);
         let alert = rustls::Error::AlertReceived(rustls::AlertDescription::CertificateExpired);
-        assert!(tls_text(&alert).contains("clock"));
+        assert!(tls_failure(&alert).message.contains("clock"));
         for error in invalid.into_iter().chain([alert]) {
-            assert!(crate::etcd_api::is_certificate_error(&tls_text(&error)), "{error}");
+            assert!(tls_failure(&error).kind.is_certificate_error(), "{error}");
         }
+        let rejected = rustls::Error::AlertReceived(rustls::AlertDescription::UnknownCA);
+        assert_eq!(tls_failure(&rejected).kind, FailureKind::ClientRejected);
+        assert_eq!(tls_failure(&rustls::Error::General("alert".into())).kind, FailureKind::Other);
     }
 
     #[test]

@@ -142,7 +142,7 @@ impl Caller {
     pub async fn get(&self, url: &str, files: &Files) -> Result<Reply, WorldError> {
         let (endpoint, client) = match self.target(url, files).await? {
             Ok(target) => target,
-            Err(reason) => return Ok(Reply::Failed(reason)),
+            Err(reason) => return Ok(Reply::failed(reason)),
         };
         let reply = self.reply(&endpoint, client, (Method::GET, String::new()), LIMIT).await?;
         Ok(self.evict_on_failure(files, reply))
@@ -167,7 +167,7 @@ impl Caller {
     async fn open(&self, url: &str, files: &Files) -> Opened {
         let (endpoint, client) = match self.target(url, files).await? {
             Ok(target) => target,
-            Err(reason) => return Ok(Err(Reply::Failed(reason))),
+            Err(reason) => return Ok(Err(Reply::failed(reason))),
         };
         let open = async {
             let open = Channel::open(self.dial(&endpoint).await?, &endpoint, client);
@@ -220,7 +220,7 @@ impl Caller {
     async fn dial(&self, endpoint: &Endpoint) -> Result<Box<dyn Stream>, HttpError> {
         let stream = self.batcher.machine.dial(&endpoint.host, endpoint.port).await;
         stream.map_err(|error| match error.kind() {
-            ErrorKind::Other | ErrorKind::TimedOut => HttpError::Failed(error.to_string()),
+            ErrorKind::Other | ErrorKind::TimedOut => HttpError::other(error.to_string()),
             _ => HttpError::Absent,
         })
     }
@@ -335,8 +335,7 @@ mod tests {
         };
         let healthy = Reply::Http { status: 200, body: b"ok".as_slice().into() };
         assert_eq!(get(true).await.unwrap(), healthy);
-        let late =
-            Reply::Failed("no answer within 10 seconds (see QUORATE_TIMEOUT_SCALE)".to_owned());
+        let late = Reply::failed("no answer within 10 seconds (see QUORATE_TIMEOUT_SCALE)");
         assert_eq!(get(false).await.unwrap(), late);
     }
 

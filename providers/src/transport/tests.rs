@@ -324,6 +324,35 @@ async fn removing_files_in_missing_directory_succeeds() {
 }
 
 #[tokio::test]
+async fn kind_of_a_failure_does_not_depend_on_its_wording() {
+    let root = tempfile::tempdir().unwrap();
+    let host = host(Transport::Local, root.path());
+    for (script, seconds, summary) in [
+        ("exec sleep 60", 1, "Command timed out"),
+        ("echo The command timed out; exit 1", 60, "Step failed on a host"),
+        ("echo A user other than root can replace it; exit 77", 60, "Step failed on a host"),
+    ] {
+        let argv = ["sh", "-c", script].map(str::to_owned).into();
+        let run = Op::Run { argv, limit: std::time::Duration::from_secs(seconds) };
+        assert_eq!(hosts().act(&host, vec![run]).await.failed.unwrap().summary, summary);
+    }
+    // Only root distrusts the links of other users.
+    if me().0 != "root" {
+        return;
+    }
+    let link = root.path().join("link");
+    std::fs::write(root.path().join("file"), "").unwrap();
+    std::os::unix::fs::symlink(".", &link).unwrap();
+    std::os::unix::fs::chown(root.path(), Some(12345), None).unwrap();
+    let read = hosts().ask(&host, vec![file("/link/file")]).await.unwrap_err();
+    let written = hosts().act(&host, vec![write("/link/new", 0o600, b"", Expect::Anything)]).await;
+    assert_eq!(
+        [read.summary, written.failed.unwrap().summary],
+        ["Path is not controlled by root"; 2]
+    );
+}
+
+#[tokio::test]
 async fn odd_paths_are_refused() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();

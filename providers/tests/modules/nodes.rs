@@ -107,7 +107,8 @@ async fn plan_names_everything_that_new_nodes_lack() {
     set_fact(&hosts[1], "swap", true.into());
     hosts[1].put(IP_FORWARD, 0o644, b"0\n");
     hosts[2].world().unmet.insert(Requirement::Tools("kubectl".into()), "missing");
-    let listeners = Value::object([("0.0.0.0:6443", "haproxy".into())]);
+    let listeners =
+        Value::object([("0.0.0.0:6443", Value::object([("process", "haproxy".into())]))]);
     set_fact(&hosts[2], "readiness", Value::object([("listeners", listeners)]));
     // A worker needs no kubectl.
     hosts[3].world().unmet.insert(Requirement::Tools("kubectl".into()), "missing");

@@ -19,7 +19,7 @@ mod unsupported;
 
 use std::collections::BTreeSet;
 
-use quorate_engine::diag::{Diagnostic, Fault, NextStep};
+use quorate_engine::diag::{Diagnostic, ErrorKind, Fault, NextStep};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::MemberId;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
@@ -32,7 +32,6 @@ use super::topology::exchange::{ask_one, in_one_round_trip};
 use crate::advice::{Advice, REPAIR_GUIDE};
 use crate::etcd_api::{self, Call, Denial, ListedMember, MemberList, Response, Status};
 
-const NO_MEMBER: &str = "No etcd member found";
 /// The unit that the `etcd-systemd` module adopts.
 const UNIT: &str = "etcd.service";
 
@@ -143,7 +142,7 @@ async fn not_found(
     member: &ListedMember,
     refusal: Box<Diagnostic>,
 ) -> Box<Diagnostic> {
-    if refusal.fault != Fault::External && refusal.summary != NO_MEMBER {
+    if refusal.fault != Fault::External && refusal.kind != Some(ErrorKind::NoMember) {
         return refusal;
     }
     let query = first.process.credentials().ask(&first.host, Call::Status, member.client_url());
@@ -239,7 +238,8 @@ async fn probe_host(
     let Some(process) = process else {
         let detail = format!("No etcd process is running on {reached_at}.");
         let help = "Specify hosts that run etcd members, and start any stopped members first.";
-        return Err(refused(NO_MEMBER, detail, help));
+        let error = Diagnostic::error("No etcd member found", detail).help(help);
+        return Err(Box::new(error.of_kind(ErrorKind::NoMember)));
     };
     let tls_url = if process.has_tls() { process.client_url() } else { None };
     let url = tls_url.ok_or_else(|| {

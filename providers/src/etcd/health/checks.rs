@@ -64,9 +64,9 @@ impl Check {
     pub(super) fn findings(&self, view: &View<'_>) -> Vec<Finding> {
         let Check { name, severity, run, .. } = *self;
         let finding = |Problem { member, witness, diagnostic, help_without_state }| {
-            let Diagnostic { summary, detail, help, next, .. } = diagnostic;
+            let Diagnostic { summary, detail, help, next, kind, .. } = diagnostic;
             let help = if view.lacks_state { help_without_state.or(help) } else { help };
-            let failure = Diagnostic { help, next, ..Diagnostic::finding(summary, detail) };
+            let failure = Diagnostic { help, next, kind, ..Diagnostic::finding(summary, detail) };
             let diagnostic = if severity == Failure { failure } else { failure.as_warning() };
             Finding { name, severity, member, diagnostic, witness }
         };

@@ -15,7 +15,7 @@ use crate::advice::Advice;
 use crate::etcd::spec::data_dir;
 use crate::etcd::topology::exchange::{Ask, in_one_round_trip};
 use crate::etcd::topology::observation::Observation;
-use crate::kubelet::failure_log::quotes;
+use crate::kubelet::failure_log::{Quote, quotes};
 
 /// A process that is younger has not yet shown that it gets past the error of the last run.
 const UNTIL_ERROR_RECURS: Duration = Duration::from_secs(60);
@@ -32,7 +32,7 @@ pub(super) struct Evidence<'o> {
     /// Empty if the host could not tell.
     pub runs: Runs,
     /// Why the member is down according to its log, and the remediation if one is known.
-    pub exit_log: Option<(String, Option<Advice>)>,
+    pub exit_log: Option<(Quote, Option<Advice>)>,
     /// The connections to its peers. Those of a healthy member are not tested.
     pub links: Vec<Link>,
     /// What the files of a member that does not respond say about its data.
@@ -147,7 +147,9 @@ async fn of_member<'o>(
         // Without a record of the last run, as with another container runtime, there is the log.
         None => {
             let logged = entries.iter().find_map(|listed| listed.exit_log.clone());
-            logged.map(|(quote, advice)| (quotes::without_source_ports(&quote), advice))
+            logged.map(|(quote, advice)| {
+                (Quote { text: quotes::without_source_ports(&quote.text), ..quote }, advice)
+            })
         }
     };
     evidence

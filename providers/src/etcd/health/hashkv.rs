@@ -53,7 +53,7 @@ impl Hashes {
             voters.map(|voter| (voter.name.clone(), voter.client_url.clone())).collect();
         let ask = |call, url: String| async move {
             let query = credentials.ask(host, call, &url).query;
-            ask_one(look, host, query).await.unwrap_or_else(|error| Reply::Failed(error.detail))
+            ask_one(look, host, query).await.unwrap_or_else(|error| Reply::failed(error.detail))
         };
         let comparison = Comparison::of(&voters, stopped(cluster), ask).await;
         Some(Hashes { comparison, stopped: stopped(cluster).map(|(name, _)| name), addrs })

@@ -156,7 +156,7 @@ fn exited(evidence: &Evidence<'_>) -> Problem {
         Some((_, Some(advice))) => {
             problem(advice.to_string()).without_state(advice.without_state())
         }
-        Some((quote, None)) if quote.contains("address already in use") => problem(format!(
+        Some((quote, None)) if quote.is_port_in_use => problem(format!(
             "Stop the process that listens on that port. `ss -tlnp` on {} names it.",
             member.host
         )),
@@ -256,9 +256,9 @@ fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
     let Evidence { runs, links, exit_log, observed, .. } = evidence;
     let mut facts = Vec::new();
     if let Cause::Killed | Cause::Exited = cause {
-        facts.extend(exit_log.iter().map(|(quote, _)| quote.clone()));
+        facts.extend(exit_log.iter().map(|(quote, _)| quote.text.clone()));
     } else {
-        facts.extend(quotes::repeated(&runs.log));
+        facts.extend(quotes::repeated(&runs.log).map(|quote| quote.text));
         if let Some(EndedRun { ending, .. }) = &runs.last {
             facts.push(format!("Its last run {}", describe(ending)));
         }

@@ -11,7 +11,7 @@ use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::network::port_of;
 use crate::etcd::topology::exchange::{Ask, ask_one};
 use crate::etcd::topology::observation::Observation;
-use crate::etcd_api::{Call, is_certificate_error, is_client_rejected};
+use crate::etcd_api::Call;
 use crate::transport::sh;
 
 /// Another member of the cluster.
@@ -124,13 +124,15 @@ impl Outcome {
             (Connection::Failed(why), _) => Outcome::NoConnection(why.clone()),
             // A server that rejects the client sends an alert, and closes the connection. Either
             // can arrive first. etcd sends no alert if it rejects the client's address.
-            (_, Some(Reply::Failed(why))) if is_client_rejected(&why) => {
+            (_, Some(Reply::Failed(failure))) if failure.kind.is_client_rejected() => {
                 Outcome::HandshakeFailed("the peer does not accept its certificate".to_owned())
             }
-            (_, Some(Reply::Failed(why))) if is_certificate_error(&why) => {
-                Outcome::HandshakeFailed(why)
+            (_, Some(Reply::Failed(failure))) if failure.kind.is_certificate_error() => {
+                Outcome::HandshakeFailed(failure.message)
             }
-            (Connection::Open, Some(Reply::Failed(why))) => Outcome::RequestFailed(why),
+            (Connection::Open, Some(Reply::Failed(failure))) => {
+                Outcome::RequestFailed(failure.message)
+            }
             (Connection::Open, _) => Outcome::PortIsOpen,
             (Connection::Unknown, _) => Outcome::Unknown,
         }

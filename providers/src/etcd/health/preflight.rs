@@ -291,8 +291,9 @@ async fn unmet(look: &dyn Look, needs: BTreeMap<Host, Vec<Need>>) -> Vec<Diagnos
         }));
     }
     let mut merged: Vec<Diagnostic> = Vec::new();
+    let mut seen = BTreeSet::new();
     for error in join_all(checks).await.into_iter().filter_map(Result::ok).flatten() {
-        let is_repeated = merged.iter().any(|earlier| earlier.detail.contains(&error.detail));
+        let is_repeated = !seen.insert(error.detail.clone());
         if is_repeated {
             continue;
         }

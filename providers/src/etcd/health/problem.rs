@@ -1,7 +1,7 @@
 //! What a check reports.
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 
 use super::status::MemberHost;
 
@@ -32,6 +32,11 @@ impl Problem {
     /// Sets the advice for an operator who has no configuration and no state.
     pub fn without_state(self, help: impl Into<String>) -> Problem {
         Problem { help_without_state: Some(help.into()), ..self }
+    }
+
+    /// Sets the kind by which callers recognize the finding.
+    pub fn of_kind(self, kind: ErrorKind) -> Problem {
+        Problem { diagnostic: self.diagnostic.of_kind(kind), ..self }
     }
 
     /// Names the responsible member.

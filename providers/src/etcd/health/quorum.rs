@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::ErrorKind;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
-use quorate_engine::world::{Host, Look, Reply, WorldError};
+use quorate_engine::world::{FailureKind, Host, Look, Reply, WorldError};
 
 use super::problem::Problem;
 use super::status::MemberHost;
@@ -15,7 +15,6 @@ use super::view::View;
 use crate::etcd::topology::exchange::ask_one;
 use crate::etcd::topology::observation::{Observation, observe};
 use crate::etcd_api::view::metric;
-use crate::etcd_api::{is_certificate_error, is_client_rejected};
 
 /// An election takes up to twice the election timeout, which is one second by default.
 const ELECTION: Duration = Duration::from_secs(3);
@@ -28,11 +27,6 @@ const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted,
     cluster from the remaining members.";
 const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their disks mounted. If \
     the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
-
-/// Returns true for the findings of this check.
-pub(in crate::etcd) fn is_finding(diagnostic: &Diagnostic) -> bool {
-    [LOST, UNCONFIRMED].contains(&diagnostic.summary)
-}
 
 /// Observes the members for a plan, which must not fail because of an election. Skips the hosts
 /// that have `failed`.
@@ -151,7 +145,7 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     let without_data = observations.filter(|observed| observed.has_lost_data()).count();
     let help = if without_data >= size { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
     let detail = format!("None of these members is known to accept writes:{}", rows.concat());
-    Some(Problem::new(LOST, detail, help).seen_by(witness))
+    Some(Problem::new(LOST, detail, help).of_kind(ErrorKind::NoQuorum).seen_by(witness))
 }
 
 /// Returns `None` if the member has a leader, or if its condition is unknown.
@@ -199,13 +193,13 @@ fn unconfirmed(view: &View<'_>, members: &[&MemberHost]) -> Option<Problem> {
     }
     let detail = format!("None of these members is known to accept writes:{rows}");
     let help = "Do not delete any data. `quorate status` has a finding for each member.";
-    Some(Problem::new(UNCONFIRMED, detail, help))
+    Some(Problem::new(UNCONFIRMED, detail, help).of_kind(ErrorKind::NoQuorum))
 }
 
 /// Returns true if a member has left a request unanswered. Its metrics then prove nothing: only the
 /// Raft loop sets `etcd_server_has_leader` (etcd: etcdserver/raft.go), so the gauge keeps its value
 /// while that loop is blocked, as on a disk that hangs.
 fn may_be_stalled(observed: &Observation) -> bool {
-    let Reply::Failed(why) = &observed.state.api.status_reply else { return false };
-    !is_certificate_error(why) && !is_client_rejected(why)
+    let Reply::Failed(failure) = &observed.state.api.status_reply else { return false };
+    failure.kind == FailureKind::Other
 }

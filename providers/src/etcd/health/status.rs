@@ -37,7 +37,7 @@ use crate::etcd_api::alarm::Alarm;
 use crate::etcd_api::metrics::Metrics;
 use crate::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
 use crate::kube::kubelet::MANIFESTS_DIR;
-use crate::kubelet::failure_log;
+use crate::kubelet::failure_log::{self, Quote};
 use crate::units::size;
 
 /// A cluster as seen from one of its members.
@@ -95,7 +95,7 @@ pub struct MemberStatus {
     /// Why the member is unreachable or unhealthy.
     pub error: Option<String>,
     /// The last log message of a member that has exited, and the remediation if one is known.
-    pub exit_log: Option<(String, Option<Advice>)>,
+    pub exit_log: Option<(Quote, Option<Advice>)>,
     /// True if the member runs, but its host could not start it again. Only a report sets this.
     pub cannot_restart: bool,
     /// The certificates on the member's host, if the host was queried.
@@ -309,7 +309,7 @@ struct HostReport {
     observed: Observation,
     /// The listed members as seen from this host.
     members: Vec<MemberStatus>,
-    exit_log: Option<(String, Option<Advice>)>,
+    exit_log: Option<(Quote, Option<Advice>)>,
     /// The bytes of a snapshot that the member has received so far.
     received: Option<u64>,
 }

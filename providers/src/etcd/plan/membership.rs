@@ -12,7 +12,7 @@ use quorate_engine::quorum::{
 };
 use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Step};
+use quorate_engine::world::{Ask, FailureKind, Step};
 
 use super::upgrade::{self, Minor, PeerVersions};
 use super::{firewall, learner};
@@ -25,9 +25,9 @@ use crate::etcd::spec::member::Inputs;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{self, Probe};
+use crate::etcd_api::Endpoints;
 use crate::etcd_api::membership::Change;
 use crate::etcd_api::safeguard::CompareData;
-use crate::etcd_api::{self, Endpoints};
 
 /// The advice if the other members have quorum, but accept no request.
 const OTHERS_UNAVAILABLE: &str = "If their certificates have expired, run `quorate apply \
@@ -659,11 +659,11 @@ pub(crate) fn cannot_update_peer_url(
 }
 
 /// Returns help and a next step for a running member that does not return the member list.
-fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
-    if etcd_api::is_auth_error(why) {
+fn member_list_help(kind: FailureKind) -> (&'static str, Option<NextStep>) {
+    if kind == FailureKind::AccessDenied {
         return ("Run `quorate status` for the commands that grant Quorate access to etcd.", None);
     }
-    if etcd_api::is_certificate_error(why) {
+    if kind.is_certificate_error() {
         return (
             "If certificates have expired, run `quorate apply -renew-only` first. It renews the \
              certificates in use and changes nothing else. If none has expired, the members trust \
@@ -682,10 +682,10 @@ fn member_list_help(why: &str) -> (&'static str, Option<NextStep>) {
 
 /// Returns a member whose certificate is rejected, with the reason. It explains a failure better
 /// than another member's timeout, and a renewal may resolve both.
-fn certificate_failure(observed: &ObservedCluster) -> Option<(&str, &str)> {
+fn certificate_failure(observed: &ObservedCluster) -> Option<(&str, FailureKind, &str)> {
     observed.members.values().find_map(|member| match &member.probe {
-        Some(ProbeResult::QueryFailed { why, .. }) if etcd_api::is_certificate_error(why) => {
-            Some((name_of(member)?, &**why))
+        Some(ProbeResult::QueryFailed { kind, why, .. }) if kind.is_certificate_error() => {
+            Some((name_of(member)?, *kind, &**why))
         }
         _ => None,
     })
@@ -695,9 +695,9 @@ fn certificate_failure(observed: &ObservedCluster) -> Option<(&str, &str)> {
 fn next_step(observed: &ObservedCluster) -> Option<NextStep> {
     match &observed.condition {
         ClusterCondition::Down(_) | ClusterCondition::SplitBrain(_) => Some(NextStep::Restore),
-        ClusterCondition::QueryFailed { why, .. } => {
-            let why = certificate_failure(observed).map_or(&**why, |(_member, why)| why);
-            let (_help, next) = member_list_help(why);
+        ClusterCondition::QueryFailed { kind, .. } => {
+            let kind = certificate_failure(observed).map_or(*kind, |(_member, kind, _why)| kind);
+            let (_help, next) = member_list_help(kind);
             next
         }
         _ => None,
@@ -736,11 +736,11 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
             "Wait a few seconds and plan again. If the problem persists, restart the members one \
              at a time and compare `etcdctl member list` on each.",
         ),
-        ClusterCondition::QueryFailed { member, why, .. } => {
-            let (member, why) = certificate_failure(observed).unwrap_or((member, why));
+        ClusterCondition::QueryFailed { member, kind, why, .. } => {
+            let (member, kind, why) = certificate_failure(observed).unwrap_or((member, *kind, why));
             let because =
                 format!("{member} is running but did not return the member list: it {why}");
-            let (help, _next) = member_list_help(why);
+            let (help, _next) = member_list_help(kind);
             (because, help)
         }
         _ => (String::new(), ""),

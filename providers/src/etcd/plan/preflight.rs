@@ -163,7 +163,7 @@ mod tests {
 
     #[test]
     fn each_problem_is_reported() {
-        let known = Value::object([("10.0.0.6:2379", "etcd".into())]);
+        let known = Value::object([("10.0.0.6:2379", Value::object([("process", "etcd".into())]))]);
         let copy = crate::testing::list(["/x/etcd.yaml.bak"]);
         let table: [((&'static str, Value), &str); 7] = [
             (("addresses", crate::testing::list(["10.0.0.7"])), "it has 10.0.0.7"),
@@ -186,7 +186,8 @@ mod tests {
     #[test]
     fn a_host_that_is_ready_or_not_known_has_no_problems() {
         // The member itself, run by a unit that Quorate did not write.
-        let own = Value::object([("10.0.0.6:2379", "etcd, etcd.service".into())]);
+        let own = Value::object([("process", "etcd".into()), ("unit", "etcd.service".into())]);
+        let own = Value::object([("10.0.0.6:2379", own)]);
         let own = host(&[readiness("listeners", own)]);
         let elsewhere = host(&[listener("127.0.0.1:2379")]);
         for config in [host(&[]), elsewhere, own, Value::object::<&str>([])] {

@@ -28,7 +28,7 @@ use crate::attrs::typed::attributes;
 pub use checksums::LOCK_FILE;
 use checksums::Pinned;
 pub use locked::LockedReleaseData;
-pub use store::{CHECKSUM_MISMATCH, DownloadEvent, Permit, ReleaseStore};
+pub use store::{DownloadEvent, Permit, ReleaseStore};
 
 /// The version that `quorate init` pins.
 pub const DEFAULT_VERSION: &str = "3.6.17";

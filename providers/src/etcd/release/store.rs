@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::digest::{sha256_hex, sha256_of};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Change, Plan, PlannedObject};
@@ -20,9 +20,6 @@ use quorate_engine::plan::{Change, Plan, PlannedObject};
 use super::checksums::{Checksums, LOCK_FILE, Pinned};
 use super::{Contents, DEFAULT_VERSION, KIND, Release, archive, download, no_arch, no_mirror};
 use crate::attrs;
-
-/// The summary of the error for a file that does not have its expected checksum.
-pub const CHECKSUM_MISMATCH: &str = "Checksum mismatch";
 
 /// The progress of a download.
 #[derive(Clone, Copy, Debug)]
@@ -254,7 +251,9 @@ fn verify(what: &str, found: &str, expected: &str) -> Result<(), Diagnostic> {
          from the mirror's SHA256SUMS for a new version. Compare both with the official release. \
          For a custom build, see docs/etcd-releases.md."
     );
-    let mismatch = Diagnostic::external(CHECKSUM_MISMATCH, detail).help(help);
+    let mismatch = Diagnostic::external("Checksum mismatch", detail)
+        .of_kind(ErrorKind::ChecksumMismatch)
+        .help(help);
     if found == expected { Ok(()) } else { Err(mismatch) }
 }
 

@@ -384,6 +384,7 @@ fn probe_member(
         _ => None,
     };
     let name = Inputs::of(attrs).name().unwrap_or_default();
-    let exited = fatal.map(|(text, advice)| probe::exited(&name, addr, &text, advice.as_ref()));
+    let exited =
+        fatal.map(|(quote, advice)| probe::exited(&name, addr, &quote.text, advice.as_ref()));
     (result, exited.into_iter().chain(routes::warning(attrs, ask)).collect())
 }

@@ -209,6 +209,6 @@ impl Survivor {
         let log = Query::Log { unit: UNIT.to_owned(), pod: None, within: Some(START_TIMEOUT) };
         let reply = ask_one(look, &self.host, log.clone()).await?;
         let last = failure_log::last_fatal_message(&log, &reply);
-        Ok(last.map_or("exited".to_owned(), |(message, _)| format!("exited. {message}")))
+        Ok(last.map_or("exited".to_owned(), |(quote, _)| format!("exited. {}", quote.text)))
     }
 }

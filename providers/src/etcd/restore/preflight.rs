@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::diag::{Diagnostic, NextStep, Severity};
+use quorate_engine::diag::{Diagnostic, ErrorKind, NextStep, Severity};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
     ClusterRecord, Consent, DataAction, Standing, UnfinishedRestore, permit,
@@ -19,7 +19,6 @@ use crate::etcd::runner;
 use crate::etcd::topology::probe;
 use crate::etcd_api::{self, Call, MemberList};
 use crate::host::files;
-use crate::transport::error::TEST_POD_FAILED;
 
 /// The bytes that etcd needs for two WAL files.
 pub(super) const WAL_BYTES: u64 = 200_000_000;
@@ -379,7 +378,7 @@ fn check_version(member: &KnownMember, snapshot: &Snapshot) -> Result<(), Diagno
 pub(super) fn not_prepared(error: WorldError, has_tool_failed: bool) -> WorldError {
     let detail = format!("{}\nNo member or API server was stopped.", error.detail.trim_end());
     // Every rerun would choose this host again, until it has an obstacle that a query can find.
-    if error.summary == TEST_POD_FAILED {
+    if error.kind == Some(ErrorKind::TestPodFailed) {
         let help = "Repair the host or correct the image, and run the command again. To restore on \
                     another host instead, first run `systemctl stop containerd` on this one, or \
                     stop its other runtime. Its member cannot join until the host is repaired.";

@@ -3,7 +3,7 @@
 use quorate_engine::apply::{
     Halt, Outcome, Progress, Revalidated, StepRunner, Stop, apply, revalidate,
 };
-use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
+use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, NextStep, Severity};
 use quorate_engine::event::Event;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Extent, PlanOptions, Planning, Target, schedule};
@@ -14,7 +14,6 @@ use quorate_engine::world::{Host, Step, WorldError};
 use super::kubernetes::or_only_etcd;
 use super::start_obstacles::joins_to_go_first;
 use super::{Operator, Proposal, Restoring, Survey};
-use crate::etcd::health::quorum;
 use crate::etcd::wait;
 
 /// The name under which the journal records steps that are not part of a plan.
@@ -112,7 +111,7 @@ impl<O: Operator> Restoring<'_, O> {
                 continue;
             }
             // A restore expects a cluster without quorum, so that is not why it has failed.
-            if quorum::is_finding(&diagnostic) {
+            if diagnostic.kind == Some(ErrorKind::NoQuorum) {
                 self.diagnostics.push(diagnostic.as_warning());
                 continue;
             }

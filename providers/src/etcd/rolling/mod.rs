@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::resource::Registry;
 use quorate_engine::value::Text;
 use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
@@ -24,7 +24,6 @@ use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
 
-use crate::etcd_api::hashkv::MISMATCH;
 use crate::transport::error;
 
 /// The arguments of `quorate restart` or `quorate reboot`.
@@ -112,7 +111,7 @@ impl Plan {
     /// Adds the member and the next step to the error of a turn.
     fn stopped_at(&self, Turn { member, host, .. }: &Turn, halt: Halt) -> Halt {
         let error = match halt {
-            Halt::World(error) if error.summary != MISMATCH => error,
+            Halt::World(error) if error.kind != Some(ErrorKind::InconsistentData) => error,
             other => return other,
         };
         let detail = format!(

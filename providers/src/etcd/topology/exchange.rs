@@ -33,7 +33,7 @@ pub(crate) fn answer<T>(replies: &[Reply], read: impl Fn(&mut Ask<'_>) -> T) -> 
             return never_sent(&query);
         };
         is_read[index] = true;
-        replies.get(index).cloned().unwrap_or_else(|| Reply::Failed("no reply".to_owned()))
+        replies.get(index).cloned().unwrap_or_else(|| Reply::failed("no reply"))
     })
 }
 
@@ -43,7 +43,7 @@ fn never_sent(query: &Query) -> Reply {
     if cfg!(any(test, feature = "testing")) {
         unreachable!("{query:?} depends on a reply, so it was never sent");
     }
-    Reply::Failed("the query was never sent, which is a bug in Quorate".to_owned())
+    Reply::failed("the query was never sent, which is a bug in Quorate")
 }
 
 /// Sends the queries of `read` to a host, and runs it with the replies.

@@ -18,7 +18,7 @@ use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::url;
 use crate::etcd_api::view::{cluster_version, metric};
-use crate::etcd_api::{Credentials, is_certificate_error};
+use crate::etcd_api::{Credentials, failure_kind};
 use crate::host::files;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::tls::bundle;
@@ -144,7 +144,8 @@ impl Evidence {
         let running = |has_leader| {
             let ca_file = if self.metrics.is_some() { self.ca_file.as_ref() } else { None };
             let trusted_until = trusted_until(ca_file);
-            ProbeResult::QueryFailed { why: why.into(), trusted_until, has_leader }
+            let kind = failure_kind(&self.state.api.status_reply);
+            ProbeResult::QueryFailed { kind, why: why.into(), trusted_until, has_leader }
         };
         let has_leader = self.has_leader();
         // It still votes even if it rejects queries, as it does with an expired certificate.
@@ -178,7 +179,7 @@ impl Evidence {
 /// expired certificate. A member that is waiting for quorum after startup sends none of these.
 pub(crate) fn is_from_server(reply: &Reply) -> bool {
     match reply {
-        Reply::Failed(why) => is_certificate_error(why),
+        Reply::Failed(failure) => failure.kind.is_certificate_error(),
         other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
     }
 }

@@ -184,7 +184,7 @@ impl ReadingRequest {
                 let yaml = yaml.as_str().unwrap_or_default();
                 Some(Ok(Documents::parse(&yaml.replace(NO_CERTIFICATES, CERTIFICATES_DIR))))
             }
-            Some(Reply::Failed(error)) => Some(Err(error)),
+            Some(Reply::Failed(failure)) => Some(Err(failure.message)),
             _ => None,
         })
     }

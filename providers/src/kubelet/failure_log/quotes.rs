@@ -4,7 +4,8 @@
 use quorate_engine::world::{EndedRun, Ending, Reply};
 
 use super::{
-    Message, Severity, corruption_advice, logged_hash, parse_etcd_line, parse_kubelet_line, plain,
+    Message, Quote, Severity, corruption_advice, logged_hash, parse_etcd_line, parse_kubelet_line,
+    plain,
 };
 use crate::advice::Advice;
 
@@ -16,18 +17,18 @@ const FIRST_EPHEMERAL_PORT: u16 = 32768;
 const REMOVED: &str = "permanently removed from the cluster";
 
 /// Returns why a run has ended according to its own log, and a remediation if one is known.
-pub(crate) fn of_ended_run(run: &EndedRun) -> Option<(String, Option<Advice>)> {
+pub(crate) fn of_ended_run(run: &EndedRun) -> Option<(Quote, Option<Advice>)> {
     if let Some(last) = final_message(run) {
         let log = Reply::Log { unit: run.log.clone(), pod: Vec::new() };
         let advice = corruption_advice(&last.text, logged_hash(&log));
-        return Some((format!("etcd logged: {}", last.text), advice));
+        return Some((Quote::new("etcd logged", &last.text), advice));
     }
     // A process that fails without a fatal message has still said why, in some other format.
     if let Ending::Status(_) | Ending::CommandFailed(_) = run.ending
         && let Some(line) = run.log.last()
     {
         let text = parse_etcd_line(line).map_or_else(|| plain(line), |message| message.text);
-        return Some((format!("Its last output was: {text}"), None));
+        return Some((Quote::new("Its last output was", &text), None));
     }
     repeated(&run.log).map(|quote| (quote, None))
 }
@@ -47,7 +48,7 @@ fn final_message(run: &EndedRun) -> Option<Message> {
 }
 
 /// Returns the most severe message that etcd keeps logging. Of several, it is the most frequent.
-pub(crate) fn repeated(log: &[String]) -> Option<String> {
+pub(crate) fn repeated(log: &[String]) -> Option<Quote> {
     let messages = causes(log);
     let mut candidates = Vec::new();
     for message in &messages {
@@ -57,7 +58,7 @@ pub(crate) fn repeated(log: &[String]) -> Option<String> {
         }
     }
     let (_, _, text) = candidates.into_iter().max()?;
-    Some(format!("etcd repeatedly logged: {text}"))
+    Some(Quote::new("etcd repeatedly logged", &text))
 }
 
 /// Returns the message in a line of the kubelet's log.

@@ -418,15 +418,14 @@ fn failure(scripts: &Scripts, op: Option<&Op>, failure: &str) -> WorldError {
     let text = String::from_utf8_lossy(&decode(text).unwrap_or_default()).into_owned();
     let host = &scripts.name;
     let path = text.strip_prefix(&*scripts.root).unwrap_or(&text);
-    match kind {
-        "c" => error::conflict(host, path, "not what the plan expected"),
-        "g" => error::conflict(host, path, "missing"),
-        _ => {
-            let step = op.map_or("sync changes to disk".to_owned(), Op::to_string);
-            match op {
-                Some(Op::TestPod { .. }) => error::test_pod_failed(host, &step, &text),
-                _ => error::step_failed(host, &step, &text),
-            }
-        }
+    let step = op.map_or("sync changes to disk".to_owned(), Op::to_string);
+    // The position of a staged file can follow the kind.
+    match (kind.trim_end_matches(|c: char| c.is_ascii_digit()), op) {
+        ("c", _) => error::conflict(host, path, "not what the plan expected"),
+        ("g", _) => error::conflict(host, path, "missing"),
+        ("t", _) => error::step_timed_out(host, &step, &text),
+        ("u", _) => error::untrusted_path(host, &step, &text),
+        (_, Some(Op::TestPod { .. })) => error::test_pod_failed(host, &step, &text),
+        _ => error::step_failed(host, &step, &text),
     }
 }

@@ -25,12 +25,16 @@ clean() {
 }
 trap clean EXIT
 trap 'exit 1' HUP INT TERM PIPE
+# Reports a failure with text $2. Its kind $1 is c (a file has changed), g (it is gone), t (timeout),
+# u (untrusted path) or x (any other).
 fail() {
     printf 'f %s%s %s\n' "$1" "$S" "$(printf %s "$2" | tail -c 4000 | base64 -w 0)"
     return 1
 }
 ok() { printf 'd\n'; }
-try() { e=$("$@" 2>&1 </dev/null 8>&-) || fail x "$e"; }
+# Reports that a function of this script has exited with status $1 and output $e.
+function_failed() { if [ "$1" = "$UNTRUSTED" ]; then fail u "$e"; else fail x "$e"; fi; }
+try() { e=$("$@" 2>&1 </dev/null 8>&-) || function_failed $?; }
 object() {
     printf 'o %s\n' "$1"
     left=$2
@@ -47,7 +51,7 @@ pinned() {
     d=$1 n=$2 p=/proc/self/fd/9
     shift 2
     [ "$u" = 0 ] || { "$@" "$d$n"; return; }
-    open_trusted "$d${n:+/}" || return 1
+    open_trusted "$d${n:+/}" || return
     t=$("$@" "$p$n" 2>&1) && return
     r=$?
     while [ "$t" != "${t#*"$p"}" ]; do
@@ -74,7 +78,7 @@ receive() (
     cd -P -- "$6" || exit
     case $(stat -c %u:%a .) in
     "$u":700 | "$u":2700) ;;
-    *) echo "A user other than root can replace files in $6" && exit 1 ;;
+    *) echo "A user other than root can replace files in $6" && exit "$UNTRUSTED" ;;
     esac
     head -c "$1" | command install -T -m "$2" -o "$3" -g "$4" -- /dev/stdin "$5" &&
         mv -fT -- "$5" "../$5" || { rm -f -- "$5"; exit 1; }
@@ -115,7 +119,8 @@ stage() {
     if [ "$r" = 0 ] && read -r m && [ "$m" = . ]; then
         left=$((left - $4 - 2)) S=
     else
-        fail x "${e:-the connection was closed}"
+        e=${e:-the connection was closed}
+        function_failed "$r"
         printf '@abort\n'
         exit 1
     fi
@@ -157,7 +162,7 @@ make_dir() {
 }
 make_missing_dir() { [ -e "$3" ] || make_dir "$@"; }
 chown_tree() {
-    open_trusted "$3" || return 1
+    open_trusted "$3" || return
     if [ -d /proc/self/fd/9 ]; then set -- "$1" "$2" -hR /.; else set -- "$1" "$2"; fi
     chown $3 ${2:+"--from=$2"} -- "$1:$1" "/proc/self/fd/9$4"
 }
@@ -219,9 +224,9 @@ set_aside() {
 # Sets the umask, so that the login's does not decide who can use a command's files.
 attempt() {
     e=$(umask 022; t=$(($1 * SCALE)); shift; timeout -k 5 "$t" "$@" 2>&1 </dev/null)
-    r=$?
+    r=$? failure_kind=x
     case $r in
-    124) e="$e${NL}The command timed out after $(($1 * SCALE)) seconds and was stopped." ;;
+    124) failure_kind=t e="$e${NL}The command timed out after $(($1 * SCALE)) seconds and was stopped." ;;
     127) e="$e${NL}The command is not installed." ;;
     esac
     return $r
@@ -231,9 +236,9 @@ attempt() {
 require_root_only() {
     case $u$1 in 0/run/quorate-etcd/*) return 0 ;; 0/*) ;; *) return 0 ;; esac
     [ -e "$1" ] || fail x 'The command is not installed.' || return 1
-    resolve "$1" >/dev/null || fail x "A user other than root can replace $1, so it was not used."
+    resolve "$1" >/dev/null || fail u "A user other than root can replace $1, so it was not used."
 }
-run() { require_root_only "$2" && { attempt "$@" || fail x "$e"; }; }
+run() { require_root_only "$2" && { attempt "$@" || fail "$failure_kind" "$e"; }; }
 # Copies $1 to $3 by way of $2, unless $3 exists.
 keep_copy() {
     [ ! -e "$3" ] && [ -e "$1" ] || return 0
@@ -268,7 +273,7 @@ unit() {
 job() {
     attempt "$1" systemctl restart -- "$2" && return 0
     i=$(journalctl --sync 2>/dev/null; systemctl show -p InvocationID --value -- "$2")
-    fail x "$e$NL$(journalctl -q -p err -n 1 -o cat _UID=0 _SYSTEMD_INVOCATION_ID="$i" 2>/dev/null)"
+    fail "$failure_kind" "$e$NL$(journalctl -q -p err -n 1 -o cat _UID=0 _SYSTEMD_INVOCATION_ID="$i" 2>/dev/null)"
 }
 # Runs a command of apt. A freshly booted host may be updating its package lists, and apt's
 # DPkg::Lock::Timeout does not cover that lock, hence the retries.
@@ -277,7 +282,7 @@ retry_while_locked() {
     until attempt "$@"; do
         case $e in *'Could not get lock'* | *'lock was locked'* | *' is locked'*) tries=$((tries - 1)) ;; *) tries=0 ;; esac
         if [ "$tries" = 0 ]; then
-            fail x "$e"
+            fail "$failure_kind" "$e"
             return 1
         fi
         sleep 2

@@ -211,7 +211,7 @@ struct ScriptOutput<'a> {
     identities: BTreeMap<&'a str, &'a str>,
     contents: BTreeMap<&'a str, &'a str>,
     entries: BTreeMap<&'a str, u64>,
-    /// Why a path could not be read: `a` for absent, `p` for permission denied.
+    /// Why a path could not be read: `a` for absent, `p` for permission denied, `x` for untrusted.
     unread: BTreeMap<&'a str, &'a str>,
     units: BTreeMap<&'a str, BTreeMap<&'a str, &'a str>>,
     unit_error: Option<String>,
@@ -249,7 +249,7 @@ fn dry_run(encoded: &str) -> Option<Reply> {
         // Any other status is not kubeadm's own, as after a timeout. It says nothing of the input.
         ("1" | "3", errors) => {
             let lines = errors.lines().filter(|line| !line.starts_with("To see the stack trace"));
-            Some(Reply::Failed(lines.collect::<Vec<_>>().join("\n")))
+            Some(Reply::failed(lines.collect::<Vec<_>>().join("\n")))
         }
         _ => None,
     }
@@ -353,7 +353,7 @@ impl<'a> ScriptOutput<'a> {
                 self.digests.insert(inside(rest.strip_prefix(' ')?), digest.to_owned());
             }
             (_, "u") => self.users.push(rest.parse().ok()?),
-            (_, "a" | "p") => drop(self.unread.insert(inside(rest), kind)),
+            (_, "a" | "p" | "x") => drop(self.unread.insert(inside(rest), kind)),
             _ => {
                 let (first, second) = rest.split_once(' ')?;
                 match kind {
@@ -481,6 +481,9 @@ impl<'a> ScriptOutput<'a> {
             _ if about.clone().next().is_none() => format!("Not a {wanted}"),
             _ => about.collect::<Vec<_>>().join("\n"),
         };
+        if self.unread.get(path) == Some(&"x") {
+            return error::untrusted_path(host, &step, &text);
+        }
         error::step_failed(host, &step, &text)
     }
 

@@ -43,6 +43,7 @@ content() {
     case "$NL$h$NL" in *"$NL$2  $1$NL"*) return ;; esac
     if is_file "$1"; then
         (open_trusted "$1" && printf 'c ' && { base64 -w 0 <&9; printf ' %s\n' "$1"; })
+        [ $? != "$UNTRUSTED" ] || printf 'x %s\n' "$1"
     fi
 }
 # Prints the certificates in file $2, and those that it embeds as a kubeconfig. Any PEM boundary

@@ -1,3 +1,5 @@
+# The exit status for a path that another user can replace: EX_NOPERM of sysexits.h.
+UNTRUSTED=77
 # Prints path $1 with the symbolic links resolved that only root can replace, and succeeds if only
 # root can change what the path names. In a sticky directory, that requires root to own the entry.
 resolve() (
@@ -43,5 +45,5 @@ open_trusted() {
         [ "$o" != "${1%/}" ] && [ "$o" != "$(resolve "$1")" ] || return 0
     fi
     printf '%s follows a symbolic link that a user other than root can replace.\n' "$1"
-    return 1
+    return "$UNTRUSTED"
 }

@@ -92,6 +92,7 @@ impl<'t> Input<'t> {
     /// Returns `None` if the member's host is unreachable.
     pub fn probe(&self, member: &Member<'_>) -> Option<ProbeResult> {
         let rejection = |trusted_until| ProbeResult::QueryFailed {
+            kind: quorate_engine::world::FailureKind::HandshakeFailed,
             why: "rejects the handshake".into(),
             trusted_until,
             has_leader: false,

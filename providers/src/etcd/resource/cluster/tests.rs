@@ -79,7 +79,7 @@ fn waits_for_same_cluster_id_and_member_list() {
     };
     assert_eq!(awaited(0, agreeing_replies()[0].clone()), "Met");
     assert_eq!(awaited(2, Reply::Absent), "infra1 is unreachable");
-    assert_eq!(awaited(2, Reply::Failed("tls: x".to_owned())), "infra1 cannot be queried: tls: x");
+    assert_eq!(awaited(2, Reply::failed("tls: x")), "infra1 cannot be queried: tls: x");
     assert_eq!(awaited(2, status("d", "a1", "3")), "the members belong to different clusters");
     assert_eq!(awaited(3, listed(&["infra1"])), "infra1 does not list infra0, only infra1");
     let alone = Status::new(Header::new("c", "a0", 0), None, "3.5.9").reply();
@@ -89,7 +89,7 @@ fn waits_for_same_cluster_id_and_member_list() {
 #[test]
 fn firewall_between_members_is_reported() {
     let planned = plan(&EtcdCluster::default(), &config(host_value), None).unwrap();
-    let late = Reply::Failed("no answer within 10 seconds".to_owned());
+    let late = Reply::failed("no answer within 10 seconds");
     let absent = || Reply::Absent;
     let replies = [absent(), absent(), absent(), absent(), absent(), late];
     let awaited = EtcdCluster::default().wait_status(&planned.after, &planned.steps[0], &replies);
@@ -104,7 +104,7 @@ fn silent_member_plans_no_change() {
     let cluster = EtcdCluster::default();
     let healthy = || status("c", "a0", "3.5.9");
     assert_eq!(cluster.seen(&made, &[healthy(), healthy()]), Seen::Present(made.clone()));
-    for reply in [Reply::Absent, Reply::Failed("no answer within 10 seconds".to_owned())] {
+    for reply in [Reply::Absent, Reply::failed("no answer within 10 seconds")] {
         let replies = [healthy(), reply];
         let Seen::Present(seen) = cluster.seen(&made, &replies) else { panic!("there") };
         assert_eq!(attrs::texts(&seen, "responding"), ["infra0"]);

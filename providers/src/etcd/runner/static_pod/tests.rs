@@ -516,7 +516,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
     let status = |leader: &str, version: &str| status("infra0", leader, version, "c");
     let reads = |succeeds: bool| match succeeds {
         true => Header::new("c", "a0", 0).reply(),
-        false => Reply::Failed("etcdserver: request timed out".to_owned()),
+        false => Reply::failed("etcdserver: request timed out"),
     };
     assert_eq!(gate(&[runs(), status("2", "3.5.24"), reads(true)]), WaitStatus::Met);
     for replies in [

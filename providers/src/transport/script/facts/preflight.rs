@@ -26,12 +26,13 @@ pub fn value<'a>(
     let free = values_of("free").first().and_then(|line| free_mib(line));
     let listeners: BTreeMap<String, Value> =
         sockets.lines().filter_map(|line| listener(files, line)).collect();
+    let listener_type = Type::object([("process", Type::String), ("unit", Type::String)]);
     Value::object([
         ("kubernetes_node", existing.contains(&"/etc/kubernetes/kubelet.conf").into()),
         ("kubeadm_files", texts(left_by_kubeadm(&existing))),
         ("manifests", texts(odd_manifests(&existing))),
         ("kubelet_drop_ins", texts(drop_ins(files))),
-        ("listeners", Value::map(Type::String, listeners)),
+        ("listeners", Value::map(listener_type, listeners)),
         ("free_mib", free.map_or(Value::Null(Type::Number), Value::from)),
         ("room_for_copy", has_space_for_copy(&values_of("free"), &values_of("data")).into()),
     ])
@@ -91,18 +92,18 @@ fn listener(files: &BTreeMap<String, String>, line: &str) -> Option<(String, Val
     let (name, rest) = process.split_once(r#"",pid="#)?;
     let pid = rest.split(',').next()?;
     let is_known = address.port() < EPHEMERAL;
-    is_known.then_some((address.to_string(), process_name(files, name, pid)?.into()))
+    is_known.then_some((address.to_string(), process_and_unit(files, name, pid)?))
 }
 
 /// Returns the name of a process and its service, or `None` for kubelet, its pods, and etcd members
 /// in the slice of an `etcd_service`.
-fn process_name(files: &BTreeMap<String, String>, name: &str, pid: &str) -> Option<String> {
+fn process_and_unit(files: &BTreeMap<String, String>, name: &str, pid: &str) -> Option<Value> {
     let groups = files.get(&format!("/proc/{pid}/cgroup"))?;
     if name == "kubelet" || groups.contains("kubepods") || groups.contains("/etcd.slice/") {
         return None;
     }
     let unit = groups.split(['/', '\n']).rfind(|part| part.ends_with(".service"));
-    Some(unit.map_or_else(|| name.to_owned(), |unit| format!("{name}, {unit}")))
+    Some(Value::object([("process", name.into()), ("unit", super::text(unit.unwrap_or_default()))]))
 }
 
 /// Reads an address as `127.0.0.53%lo:53`, `[::1]:22` or, for all addresses, `*:22`.
@@ -134,7 +135,8 @@ mod tests {
             "0 64 0.0.0.0:2049 0.0.0.0:*",
         ];
         let found: Vec<_> = lines.iter().filter_map(|line| listener(&files, line)).collect();
-        assert_eq!(found, [("127.0.0.1:2375".to_owned(), Value::from("socat, other.service"))]);
+        let socat = Value::object([("process", "socat".into()), ("unit", "other.service".into())]);
+        assert_eq!(found, [("127.0.0.1:2375".to_owned(), socat)]);
     }
 
     #[test]
