@@ -108,7 +108,8 @@ const OF_STATIC_PODS: &[Cause] = &[
         cause:
             "cd /root; openssl req -new -newkey rsa:2048 -nodes -subj /CN=node -keyout node.key >csr
             openssl x509 -req -in csr -key node.key -days -1 -out node.pem
-            echo '    client-certificate: /root/node.pem' >node.conf
+            echo '{current-context: c, contexts: [{name: c, context: {user: u}}],
+                users: [{name: u, user: {client-certificate: /root/node.pem}}]}' >node.conf
             printf '[Service]\\nExecStart=\\nExecStart=/usr/bin/kubelet %s %s\\n' \
                 --bootstrap-kubeconfig=/root/deleted.conf --kubeconfig=/root/node.conf \
                 >/etc/systemd/system/kubelet.service.d/90-node.conf; systemctl daemon-reload",

@@ -1,10 +1,15 @@
 //! Queries and changes a host through shell scripts, independent of the transport.
 
-use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
+use quorate_engine::world::{Op, Query, Reply, Requirement, StepResults, Tracker, WorldError};
 
 use super::error;
 use super::machine::Answers;
+use super::script::start::{self, Inspection, PodSettings};
 use super::script::{Answer, Request, Scripts, act, ask};
+
+/// Bounds the round trips of an inspection. The longest chain of files that name each other is
+/// shorter, and what remains unread counts as unknown.
+const MAX_INSPECTION_ROUNDS: usize = 8;
 
 /// A transport that can run scripts.
 #[async_trait::async_trait]
@@ -14,10 +19,38 @@ pub trait Shell: Send + Sync {
 }
 
 impl Scripts {
-    /// Runs queries in one script.
+    /// Runs queries in one script. Only those about the start of a service need further ones.
     pub async fn ask(&self, shell: &impl Shell, queries: &[Query]) -> Result<Answers, WorldError> {
-        let answer = shell.run(ask::request(self, queries)).await?;
-        ask::parse(self, queries, &answer)
+        let is_about_start = |query: &Query| matches!(query, Query::Unmet(Requirement::Start(_)));
+        let mut answers = if queries.iter().all(is_about_start) {
+            vec![Ok(Reply::Absent); queries.len()]
+        } else {
+            let answer = shell.run(ask::request(self, queries)).await?;
+            ask::parse(self, queries, &answer)?
+        };
+        let obstacles = self.inspect(shell, |host| start_obstacles(host, queries)).await?;
+        for (answer, obstacle) in answers.iter_mut().zip(obstacles) {
+            if let Some(obstacle) = obstacle {
+                *answer = Ok(Reply::Value(obstacle.into()));
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Reads from the host what `judge` asks for, until it asks for nothing new.
+    async fn inspect<T>(
+        &self,
+        shell: &impl Shell,
+        judge: impl Fn(&Inspection) -> T,
+    ) -> Result<T, WorldError> {
+        let mut host = Inspection::default();
+        for _ in 0..MAX_INSPECTION_ROUNDS {
+            let verdict = judge(&host);
+            let Some(request) = host.next_request() else { return Ok(verdict) };
+            let answer = shell.run(request).await?;
+            host.record(&ask::complete_output(&self.name, &answer)?);
+        }
+        Ok(judge(&host))
     }
 
     /// Runs the steps of several objects, in a single script unless it aborts.
@@ -40,6 +73,18 @@ impl Scripts {
         outcomes.into_iter().flatten().collect()
     }
 
+    /// Runs one script of steps. Fails only if none of them has started.
+    async fn run_steps(
+        &self,
+        shell: &impl Shell,
+        objects: &[Vec<Op>],
+        trackers: Vec<Tracker>,
+    ) -> Result<Answer, WorldError> {
+        let ops: Vec<&Op> = objects.iter().flatten().collect();
+        let pods = self.inspect(shell, |host| PodSettings::of(host, &ops)).await?;
+        shell.run(Request { trackers, ..act::request(self, objects, &pods) }).await
+    }
+
     /// Runs the steps of those objects that have no outcome yet.
     async fn round(
         &self,
@@ -52,7 +97,7 @@ impl Scripts {
         let wanted: Vec<_> = pending.iter().map(|i| objects[*i].clone()).collect();
         let failed = |error| Some(StepResults { replies: vec![], failed: Some(error) });
         let trackers = pending.iter().map(|i| trackers[*i].clone()).collect();
-        let answer = match shell.run(Request { trackers, ..act::request(self, &wanted) }).await {
+        let answer = match self.run_steps(shell, &wanted, trackers).await {
             Ok(answer) => answer,
             Err(error) => return pending.iter().for_each(|i| outcomes[*i] = failed(error.clone())),
         };
@@ -68,4 +113,13 @@ impl Scripts {
             outcomes[index] = outcome.or_else(unreported);
         }
     }
+}
+
+/// Returns an obstacle for each query about the start of a service that has one.
+fn start_obstacles(host: &Inspection, queries: &[Query]) -> Vec<Option<String>> {
+    let obstacle = |query: &Query| match query {
+        Query::Unmet(Requirement::Start(requirement)) => start::obstacle(host, requirement),
+        _ => None,
+    };
+    queries.iter().map(obstacle).collect()
 }

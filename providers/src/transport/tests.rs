@@ -189,6 +189,12 @@ async fn certificates_are_read_without_the_keys_beside_them() {
         assert_eq!(crate::tls::bundle::expiry(&pem), Some(1000), "{path}");
         assert_eq!(pem, crate::tls::bundle::canonical(&pem), "{path}");
     }
+    let kubeconfig = world.text("/a.conf").unwrap();
+    for key in ["'client-certificate-data':\n      ", "client-certificate-data: >- # new\n      "] {
+        let respelled = kubeconfig.replace("client-certificate-data: ", key);
+        assert_ne!(respelled, kubeconfig);
+        assert_eq!(crate::tls::bundle::expiry(&read("/c.conf", &respelled).await), Some(1000));
+    }
     let truncated = "-----BEGIN CERTIFICATE-----\nMII-----BEGIN PRIVATE KEY-----\nsecret\n";
     assert!(!read("/b.pem", truncated).await.contains("secret"));
     assert_eq!(read("/b.conf", "token: secret").await, "");
@@ -446,7 +452,7 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
     let name = "h1".to_owned();
     let prefix = root.path().display().to_string();
     let scripts = super::script::Scripts { name, root: prefix, binaries: Arc::default() };
-    let input = super::script::act::request(&scripts, &[vec![op]]).input;
+    let input = super::script::act::request(&scripts, &[vec![op]], &Default::default()).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
     let mut sh = Command::new("sh");
     sh.args(super::script::arguments(false)).stdin(Stdio::piped()).stdout(Stdio::null());

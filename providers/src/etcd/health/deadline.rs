@@ -72,7 +72,9 @@ impl<'l> WithDeadline<'l> {
     async fn call(&self, host: &Host, query: Query) -> Result<Reply, WorldError> {
         tokio::select! {
             replies = self.look.ask(host, vec![query]) => Ok(replies?.pop().unwrap_or(Reply::Absent)),
-            seconds = self.expired(host) => Ok(Reply::failed(format!("timed out after {seconds} s"))),
+            seconds = self.expired(host) => {
+                Ok(Reply::failed(format!("timed out after {seconds} s")))
+            }
         }
     }
 }

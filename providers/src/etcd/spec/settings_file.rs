@@ -13,6 +13,7 @@ use super::flags::Arg;
 use super::version::EtcdRelease;
 use crate::kube::duration::parse_duration;
 use crate::kube::yaml;
+use crate::transport::script::parse_environment_file;
 
 const CLIENT: &str = "client-transport-security";
 const PEER: &str = "peer-transport-security";
@@ -72,7 +73,7 @@ impl SettingsFormat {
     /// Parses flags by name, skipping anything that is not a setting.
     pub fn read(self, text: &str) -> BTreeMap<String, String> {
         match self {
-            SettingsFormat::Environment => text.lines().filter_map(read_variable).collect(),
+            SettingsFormat::Environment => read_variables(text),
             SettingsFormat::Yaml => read_yaml(text),
         }
     }
@@ -85,14 +86,11 @@ fn variable(flag: &Arg) -> String {
     format!("ETCD_{name}=\"{value}\"\n")
 }
 
-fn read_variable(line: &str) -> Option<(String, String)> {
-    let (name, value) = line.trim_start().strip_prefix("ETCD_")?.split_once('=')?;
-    let quoted = |quote| value.trim_end().strip_prefix(quote)?.strip_suffix(quote);
-    let value = match quoted('"') {
-        Some(text) => text.replace("\\\"", "\"").replace("\\\\", "\\"),
-        None => quoted('\'').unwrap_or(value).to_owned(),
+fn read_variables(text: &str) -> BTreeMap<String, String> {
+    let flag = |(name, value): (String, String)| {
+        Some((name.strip_prefix("ETCD_")?.to_ascii_lowercase().replace('_', "-"), value))
     };
-    Some((name.to_ascii_lowercase().replace('_', "-"), value))
+    parse_environment_file(text).into_iter().filter_map(flag).collect()
 }
 
 /// Returns true if etcd reads the flag from a YAML file. An unknown release counts as the newest.

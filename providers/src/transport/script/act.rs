@@ -24,7 +24,7 @@ use crate::transport::path::{check_step, parent, temp_path};
 use crate::transport::{error, sh};
 
 const LIBRARY: &str = include_str!("act.sh");
-/// The steps that involve the kubelet. They use the tests of `start.sh`.
+/// The steps that involve the kubelet. They use functions of `start.sh`.
 const PODS: &str = include_str!("pod.sh");
 /// The manifest of the pod that pulls an image. It is that of the test pod of a member with the
 /// default name, whose next plan therefore finds a leftover.
@@ -42,13 +42,17 @@ const IMAGE_LIMIT: u64 = 600;
 const RELOAD_LIMIT: u64 = 60;
 
 /// Builds the script that runs the steps of several objects.
-pub fn request(scripts: &Scripts, objects: &[Vec<Op>]) -> Request {
+pub(crate) fn request(
+    scripts: &Scripts,
+    objects: &[Vec<Op>],
+    pods: &start::PodSettings,
+) -> Request {
     let mut writer =
         Writer { root: &scripts.root, script: format!("{HEAD}{PATHS}{LIBRARY}"), payload: vec![] };
     let involves_kubelet =
         |op: &Op| matches!(op, Op::PullImage { .. } | Op::TestPod { .. } | Op::StopOrphan { .. });
     if objects.iter().flatten().any(involves_kubelet) {
-        writer.script.extend([start::LIBRARY, PODS]);
+        writer.script.extend([start::LIBRARY, &pods.assignments(), PODS]);
     }
     for (index, ops) in objects.iter().enumerate() {
         writer.object(index, ops);

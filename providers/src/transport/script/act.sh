@@ -25,8 +25,8 @@ clean() {
 }
 trap clean EXIT
 trap 'exit 1' HUP INT TERM PIPE
-# Reports a failure with text $2. Its kind $1 is c (a file has changed), g (it is gone), t (timeout),
-# u (untrusted path) or x (any other).
+# Reports a failure with text $2. Its kind $1 is c (a file has changed), g (it is gone),
+# t (timeout), u (untrusted path) or x (any other).
 fail() {
     printf 'f %s%s %s\n' "$1" "$S" "$(printf %s "$2" | tail -c 4000 | base64 -w 0)"
     return 1

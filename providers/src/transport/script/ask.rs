@@ -3,10 +3,6 @@
 //! A plan must not change a host. So paths are judged by mount options, owners and modes, and not
 //! by a test write. A port counts as open if the kernel resets the connection, so no listener is
 //! needed.
-//!
-//! `missing_mount` in `ask.sh` reads only `/etc/fstab` and the mount units. They are the host's own
-//! record of what should be mounted, so removing the entry is also how an operator declares a disk
-//! lost. A mount by hand leaves no record, so `restore` asks first.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +14,9 @@ use quorate_engine::world::{
     WorldError,
 };
 
-use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, start};
+use super::{
+    Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, mounts, readers,
+};
 use crate::transport::machine::Answers;
 use crate::transport::{error, path, sh};
 
@@ -46,13 +44,14 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Unit { name } => units.push(name),
             Query::Package { name } => packages.push(name),
             Query::PackageCandidate { name } => {
-                commands.push(format!("candidate {index} {}", sh::quote(name)));
+                commands.push(format!("answer {index} apt-cache policy -- {}", sh::quote(name)));
             }
             Query::PackageHold { name } => {
                 commands.push(format!("held {index} {}", sh::quote(name)));
             }
             Query::Unmet(requirement) => {
-                commands.push(format!("unmet {index} {}", test(requirement, word)))
+                commands
+                    .extend(test(requirement, word).map(|test| format!("unmet {index} {test}")));
             }
             Query::Certificates { path } => {
                 commands.push(format!("certificates {index} {}", word(path)));
@@ -72,7 +71,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("path_walk {index} {}", word(path)));
             }
             Query::MissingMount { path } => {
-                commands.push(format!("missing_mount {index} {}", word(path)));
+                commands.push(format!("answer {index} mounts {}", word(path)));
             }
             Query::Disk { path } => commands.push(format!("disk {index} {}", word(path))),
             Query::OtherOwner { path, user } => {
@@ -94,12 +93,16 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 let words = to.iter().flat_map(|(host, port)| [host.clone(), port.to_string()]);
                 evidence.push(format!("connections {index} {}", sh::join(words)));
             }
-            Query::Firewalls => evidence.push(format!("firewalls {index}")),
+            Query::Firewalls => evidence.push(format!("answer {index} firewalls")),
             Query::Executable { name } => {
                 commands.push(format!("program {index} {}", sh::quote(name)));
             }
             Query::Readers { executable, path } => {
-                commands.push(format!("readers {index} {} {}", sh::quote(executable), word(path)));
+                commands.push(format!(
+                    "answer {index} readers {} {}",
+                    sh::quote(executable),
+                    word(path)
+                ));
             }
             Query::Log { unit, pod, within } => {
                 let unit = sh::quote(unit);
@@ -134,15 +137,13 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     commands.extend(logs);
     let cached = scripts.binaries.words(&scripts.name);
     let commands = commands.join("\n");
-    let is_about_start = |query: &Query| matches!(query, Query::Unmet(Requirement::Start(_)));
-    let start_tests = if queries.iter().any(is_about_start) { start::LIBRARY } else { "" };
-    let script =
-        format!("{HEAD}{PATHS}{LIBRARY}{start_tests}K={cached}\n{commands}\nprintf '@end\\n'\n");
+    let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], Duration::from_secs(60))
 }
 
-fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> String {
-    match requirement {
+/// Returns the call that tests a requirement. Those of a start need an inspection instead.
+fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> Option<String> {
+    Some(match requirement {
         Requirement::Tools(names) => format!("tools {}", sh::join(names.split(' '))),
         Requirement::Writable(path) => format!("mounted ro read-only {}", word(path)),
         Requirement::RootOnly(path) => format!("root_only {}", word(path)),
@@ -150,8 +151,8 @@ fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> String {
         Requirement::Searchable(path) => format!("searchable {}", word(path)),
         Requirement::Distinct(a, b) => format!("distinct {} {}", word(a), word(b)),
         Requirement::Reachable(to) => format!("reachable {} {}", to.ip(), to.port()),
-        Requirement::Start(requirement) => start::test(requirement),
-    }
+        Requirement::Start(_) => return None,
+    })
 }
 
 fn look(paths: &[(String, &WantContent)]) -> Vec<String> {
@@ -178,9 +179,11 @@ fn pattern(index: usize, arguments: &[String], since: Option<&str>) -> String {
     format!("{begin}{since}printf 'q {index} %s\\n' \"$pid\"\n{end}")
 }
 
-/// Parses the replies, in query order.
-pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<Answers, WorldError> {
-    let host = &scripts.name;
+/// Returns the lines that a read-only script has printed. Fails unless it ran to its end.
+pub(crate) fn complete_output<'a>(
+    host: &str,
+    answer: &'a Answer,
+) -> Result<Vec<&'a str>, WorldError> {
     let Some((lines, complete)) = body(answer, "ask") else {
         return Err(error::not_started(host, answer));
     };
@@ -189,6 +192,13 @@ pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<An
         let detail = format!("{host}: {why}.\n{}", error::last_lines(&answer.stderr));
         return Err(error::world("Connection lost", detail.trim_end(), "Nothing was changed."));
     }
+    Ok(lines)
+}
+
+/// Parses the replies, in query order.
+pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<Answers, WorldError> {
+    let host = &scripts.name;
+    let lines = complete_output(host, answer)?;
     let mut found = ScriptOutput::read(&lines, &scripts.root);
     found.resolve_digests(scripts);
     let reply = |(index, query)| match query {
@@ -196,7 +206,7 @@ pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<An
             Some(command) => Err(error::command_timed_out(host, command)),
             None => Ok(Reply::Value(facts::value(&found.facts, host, &scripts.binaries))),
         },
-        query => found.reply(host, index, query),
+        query => found.reply(scripts, index, query),
     };
     Ok(queries.iter().enumerate().map(reply).collect())
 }
@@ -230,6 +240,21 @@ struct ScriptOutput<'a> {
     values: BTreeMap<usize, &'a str>,
     facts: Vec<&'a str>,
     error_lines: Vec<&'a str>,
+}
+
+fn text_reply(text: Option<&str>) -> Reply {
+    text.map_or(Reply::Absent, |text| Reply::Value(text.into()))
+}
+
+/// Returns the name and the version in a line of `packages`.
+fn installed_package(line: &str) -> Option<(&str, &str)> {
+    line.strip_prefix("installed ")?.split_once(' ')
+}
+
+/// Returns the version to install in the output of `apt-cache policy`.
+fn candidate(policy: &str) -> Option<&str> {
+    let version = policy.lines().find_map(|line| line.trim_start().strip_prefix("Candidate: "))?;
+    (version != "(none)").then_some(version)
 }
 
 /// Parses an entry from `find`: `4096 1766262000.1234 =HEAD etcd.db`.
@@ -307,7 +332,7 @@ impl<'a> ScriptOutput<'a> {
                 section = line;
             } else {
                 match section {
-                    "@packages" => found.packages.extend(line.split_once(' ')),
+                    "@packages" => found.packages.extend(installed_package(line)),
                     "@units" if line.is_empty() => found.unit(&mut unit),
                     "@units" => unit.push(line),
                     "@overrides" => found.overrides.push(line),
@@ -401,7 +426,8 @@ impl<'a> ScriptOutput<'a> {
         bytes.map_or(Reply::Absent, |bytes| parse(&String::from_utf8_lossy(&bytes)))
     }
 
-    fn reply(&self, host: &str, index: usize, query: &Query) -> Result<Reply, WorldError> {
+    fn reply(&self, scripts: &Scripts, index: usize, query: &Query) -> Result<Reply, WorldError> {
+        let Scripts { name: host, root, .. } = scripts;
         path::check_query(host, query)?;
         match query {
             Query::File { path, .. } | Query::Directory { path }
@@ -416,12 +442,19 @@ impl<'a> ScriptOutput<'a> {
                 let version = self.packages.get(&**name).copied();
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.into())))
             }
-            Query::Process { .. }
-            | Query::Executable { .. }
-            | Query::Readers { .. }
-            | Query::Locked { .. } => {
+            Query::Process { .. } | Query::Executable { .. } | Query::Locked { .. } => {
                 let mine = self.processes.iter().filter(|(query, _)| *query == index);
                 Ok(Reply::Processes(mine.map(|(_, pid)| *pid).collect()))
+            }
+            Query::Readers { path, .. } => {
+                let path = format!("{root}{path}");
+                Ok(self.parsed(index, |text| Reply::Processes(readers::of(text, &path))))
+            }
+            Query::MissingMount { .. } => {
+                Ok(self.parsed(index, |text| text_reply(mounts::missing(text).as_deref())))
+            }
+            Query::PackageCandidate { .. } => {
+                Ok(self.parsed(index, |text| text_reply(candidate(text))))
             }
             Query::User { name } if self.users.contains(&index) => {
                 Ok(Reply::Value(name.as_str().into()))
@@ -435,9 +468,7 @@ impl<'a> ScriptOutput<'a> {
                 .map_or(Reply::Absent, Reply::Disk)),
             Query::Certificates { .. }
             | Query::KubeadmVersion
-            | Query::MissingMount { .. }
             | Query::OtherOwner { .. }
-            | Query::PackageCandidate { .. }
             | Query::SshClient
             | Query::Unmet(_)
             | Query::SourceAddress { .. } => {

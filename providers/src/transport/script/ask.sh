@@ -1,5 +1,14 @@
 h= is_blocked=
 printf '\n@quorate ask\n'
+# Answers query $1 with the output of a command.
+answer() {
+    printf 'v %s ' "$1"
+    shift
+    "$@" 2>/dev/null </dev/null | base64 -w 0
+    printf '\n'
+}
+# Prints each line of the input after the key $1. grep ends the last line.
+keyed() { grep -a '' | sed "s/^/$1 /"; }
 gone() {
     p=${1%/*}
     while [ -n "$p" ] && [ ! -e "$p" ]; do p=${p%/*}; done
@@ -48,13 +57,16 @@ content() {
 }
 # Prints the certificates in file $2, and those that it embeds as a kubeconfig. Any PEM boundary
 # ends a block, so that a key is not printed even if it follows a truncated certificate.
+# A kubeconfig embeds its key too, so it is filtered here, as words, whatever its layout is.
 certificates() {
     [ -f "$2" ] || return 0
     a=$(open_trusted "$2" >/dev/null && head -c 1048576 <&9)
     printf 'v %s ' "$1"
     {
         printf '%s\n' "$a"
-        printf '%s\n' "$a" | sed -nE 's/.*client-certificate-data"?: *"?([A-Za-z0-9+/=]*).*/\1/p' | base64 -d
+        printf '%s\n' "$a" | sed -E 's/(^|[[:space:]])#.*//' |
+            grep -aoE '[A-Za-z0-9][-A-Za-z0-9+/=]*' |
+            sed -n '/^client-certificate-data$/{n;p;}' | base64 -d
     } | sed -n '/^-----BEGIN CERTIFICATE-----/,/-----/p' | base64 -w 0
     printf '\n'
 } 2>/dev/null
@@ -142,12 +154,8 @@ units() {
 }
 packages() {
     printf '@packages\n'
-    dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@" 2>/dev/null | sed -n 's/^installed //p'
+    dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@" 2>/dev/null
     printf '@content\n'
-}
-candidate() {
-    a=$(LC_ALL=C apt-cache policy -- "$2" 2>/dev/null | sed -n 's/^ *Candidate: \([0-9].*\)/\1/p')
-    [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
 held() {
     case $(dpkg-query -W -f '${db:Status-Want}' -- "$2" 2>/dev/null) in hold) printf 'v %s =\n' "$1" ;; esac
@@ -256,16 +264,19 @@ read_as() (
     if [ "$i" = "$(id -u)" ]; then set --; else set -- setpriv "--reuid=$i" "--regid=$1" "--groups=$*"; fi
     timeout 2 "$@" head -c 65536 "$c"
 )
-# Prints the members named $2 whose arguments, environment or config file mention path $3.
+# Prints the members named $1, each with its config file, and with those of its arguments and
+# variables that contain path $2. The other variables may be secret.
 readers() {
-    for f in $(grep -lx -- "$2" /proc/[0-9]*/comm 2>/dev/null); do
+    for f in $(grep -lx -- "$1" /proc/[0-9]*/comm); do
         f=${f%/comm}
-        ids=$(sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$f/status" 2>/dev/null)
-        is_member "$f" "${ids%%"$NL"*}" "$3" "$2" || continue
-        a=$(cat "$f/cmdline" "$f/environ" 2>/dev/null | tr '\000=' '\n\n')
-        c=$(printf '%s\n' "$a" | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
-        if [ -n "$c" ]; then a=$a$NL$(read_as "$f" "$c" $ids 2>/dev/null | sed 's/#.*//' | tr " \"'\r" '\n\n\n\n'); fi
-        case $NL$a$NL in *"$NL$3$NL"*) printf 'q %s %s\n' "$1" "${f#/proc/}" ;; esac
+        pid=${f#/proc/}
+        ids=$(sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$f/status")
+        is_member "$f" "${ids%%"$NL"*}" "$2" "$1" || continue
+        echo "process $pid"
+        a=$(cat "$f/cmdline" "$f/environ" | tr '\000' '\n')
+        printf '%s\n' "$a" | grep -aF -- "$2" | keyed "word $pid"
+        c=$(printf '%s\n' "$a" | sed 's/=/\n/' | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
+        if [ -n "$c" ]; then read_as "$f" "$c" $ids | keyed "config $pid"; fi
     done
 }
 # Prints the processes that hold a lock on file $2. Checks only those in /proc/locks.
@@ -332,21 +343,21 @@ logs() {
     done
     printf 'l %s =%s =%s\n' "$1" "$u" "$(printf '%s' "$c" | base64 -w 0)"
 }
-# Prints a mount point at or above path $2 that fstab or a mount unit configures and that is not
-# mounted. Reads the files, because systemd may not have been reloaded since they changed.
-missing_mount() {
-    p=$(realpath -m -- "$2" 2>/dev/null) || p=$2
-    a=$({
-        sed -nE 's/^[[:space:]]*[^#[:space:]]+[[:space:]]+(\/[^[:space:]]*).*/\1/p' /etc/fstab
-        sed -n 's/^Where=//p' /etc/systemd/system/*.mount
-    } 2>/dev/null)
-    printf '%s\n' "$a" | while read -r m; do
-        m=$(realpath -m -- "${m:-/}" 2>/dev/null)
-        case $p/ in "${m:-/}"/*) ;; *) continue ;; esac
-        cut -d ' ' -f 5 /proc/self/mountinfo | grep -qxF -- "$m" && continue
-        printf 'v %s %s\n' "$1" "$(printf %s "$m" | base64 -w 0)"
+# Prints where path $1 leads, what is mounted, and what fstab and the mount units configure. Reads
+# the files, because systemd may not have been reloaded. Mount options may be secret, and stay here.
+mounts() {
+    printf 'path %s\n' "$(realpath -m -- "$1" || printf %s "$1")"
+    cut -d ' ' -f 5 /proc/self/mountinfo | keyed mounted
+    while read -r device point _ || [ -n "$device" ]; do
+        printf 'fstab %s %s\n' "$device" "$point"
+        case $device in '#'*) ;; *) link_target "$point" ;; esac
+    done </etc/fstab
+    grep -ahv Options /etc/systemd/system/*.mount | while read -r line; do
+        printf 'unit %s\n' "$line"
+        case $line in Where*/*) link_target "/${line#*/}" ;; esac
     done
 }
+link_target() { case $1 in /?*) printf 'link %s -> %s\n' "$1" "$(realpath -m -- "$1")" ;; esac; }
 # Reports whether the write-ahead log in directory $2 has entries. etcd preallocates each file with
 # zeros and begins it with less than 256 bytes of metadata.
 raft_log() {

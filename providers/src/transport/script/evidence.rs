@@ -4,28 +4,13 @@ use std::time::Duration;
 
 use quorate_engine::world::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
 
+use super::fields::Fields;
+use super::formats::firewalls::{of_iptables, of_nftables};
+
 /// The functions that answer the queries. Only the scripts that need them include them.
 pub(super) const LIBRARY: &str = include_str!("evidence.sh");
 
 const SIGTERM: u32 = 15;
-
-/// The output of `runs`.
-struct Fields<'t>(&'t str);
-
-impl Fields<'_> {
-    fn all(&self, key: &str) -> Vec<String> {
-        let values = self.0.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix(' '));
-        values.filter(|value| !value.is_empty()).map(str::to_owned).collect()
-    }
-
-    fn last(&self, key: &str) -> Option<String> {
-        self.all(key).pop()
-    }
-
-    fn number(&self, key: &str) -> Option<u32> {
-        self.last(key)?.parse().ok()
-    }
-}
 
 pub(super) fn runs(text: &str) -> Runs {
     let fields = Fields(text);
@@ -103,24 +88,17 @@ pub(super) fn connections(text: &str, count: usize) -> Vec<Connection> {
     (0..count).map(outcome).collect()
 }
 
+/// Returns the firewall manager that is active, or else each chain that can block a connection.
 pub(super) fn firewalls(text: &str) -> Vec<Firewall> {
-    text.lines().filter_map(firewall).collect()
-}
-
-fn firewall(line: &str) -> Option<Firewall> {
-    match line.split(' ').collect::<Vec<_>>()[..] {
-        ["firewalld"] => Some(Firewall::Firewalld),
-        ["ufw"] => Some(Firewall::Ufw),
-        [tool @ ("iptables" | "ip6tables"), chain] => {
-            Some(Firewall::Iptables { tool: tool.to_owned(), chain: chain.to_owned() })
-        }
-        ["nft", family, table, chain] => Some(Firewall::Nftables {
-            family: family.to_owned(),
-            table: table.to_owned(),
-            chain: chain.to_owned(),
-        }),
-        _ => None,
+    let fields = Fields(text);
+    if matches!(fields.text("firewalld").as_str(), "active" | "reloading") {
+        return vec![Firewall::Firewalld];
     }
+    if fields.all("ufw").iter().any(|line| line == "Status: active") {
+        return vec![Firewall::Ufw];
+    }
+    let iptables = ["ip6tables", "iptables"].map(|tool| of_iptables(tool, &fields.all(tool)));
+    iptables.into_iter().flatten().chain(of_nftables(&fields.all("nft"))).collect()
 }
 
 #[cfg(test)]

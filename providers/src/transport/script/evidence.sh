@@ -158,27 +158,13 @@ connections() {
     ) 2>/dev/null </dev/null | base64 -w 0
     printf '\n'
 }
-# Prints the firewall manager that is active, or else each chain that can block a connection.
+# Prints the states of the firewall managers, and the rules for local traffic. kube-proxy can have
+# megabytes of others.
 firewalls() {
-    printf 'v %s ' "$1"
-    (
-        if systemctl is-active -q firewalld; then echo firewalld && exit; fi
-        if ufw status | grep -q '^Status: active'; then echo ufw && exit; fi
-        for tool in iptables ip6tables; do
-            "$tool" -w 2 -S | sed -nE "s/^-P (INPUT|OUTPUT) DROP/$tool \1/p; s/^-A (INPUT|OUTPUT) .*-j (DROP|REJECT).*/$tool \1/p"
-        done | sort -u
-        # The chains that iptables keeps in nftables have names in upper case.
-        nft list ruleset | while read -r kind first second rest; do
-            case "$kind $first $second $rest " in
-            'table '*) table="$first $second" ;;
-            'chain '*) chain=$first hook= ;;
-            'type filter hook input '* | 'type filter hook output '*) hook=yes ;;
-            esac
-            case $chain in INPUT | OUTPUT) continue ;; esac
-            case " $kind $first $second $rest " in
-            *' drop'[\ \;]* | *' reject '*) [ -z "$hook" ] || echo "nft $table $chain" ;;
-            esac
-        done | uniq
-    ) 2>/dev/null </dev/null | base64 -w 0
-    printf '\n'
+    systemctl is-active firewalld | keyed firewalld
+    ufw status | keyed ufw
+    for tool in iptables ip6tables; do
+        { "$tool" -w 2 -S INPUT; "$tool" -w 2 -S OUTPUT; } | keyed "$tool"
+    done
+    nft list ruleset | grep -wE 'table|chain|hook|drop|reject' | keyed nft
 }

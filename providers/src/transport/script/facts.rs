@@ -1,5 +1,6 @@
 //! Parses host facts from the output of the script.
 
+mod kubelet_unit;
 mod preflight;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::value::{Type, Value};
 
 use super::decode;
+use super::formats::containerd::Config;
 use crate::transport::binary_cache::BinaryCache;
 
 /// containerd's configuration file. Its content is used only if containerd does not report its own.
@@ -36,6 +38,9 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         let (identity, printed) = line.split_once(' ').unwrap_or((&line, ""));
         binaries.resolve(host, program, identity, version(printed))
     };
+    let is_installed = |path: &String| !values_of(&format!("kubelet:{path}")).is_empty();
+    let kubelet = kubelet_unit::programs(&files).into_iter().rfind(is_installed);
+    let kubelet = kubelet.unwrap_or_else(|| first("kubelet_on_path"));
     let sockets = decode(&first("listeners")).unwrap_or_default();
     let sockets = String::from_utf8_lossy(&sockets);
     let cgroup: i64 = first("cgroup").parse().unwrap_or(1);
@@ -50,8 +55,8 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         ("cgroup_version", cgroup.into()),
         ("container_runtime", runtime(&values_of("socket"), &files, cgroup, is_config_rejected)),
         ("kubeadm_version", text(&version_of("kubeadm"))),
-        ("kubelet_version", text(&version_of("kubelet"))),
-        ("kubelet_path", text(&first("kubelet_path"))),
+        ("kubelet_version", text(&version_of(&format!("kubelet:{kubelet}")))),
+        ("kubelet_path", text(&kubelet)),
         ("etcd_version", text(&version_of("etcd"))),
         ("swap", Value::Bool(swap(file("/proc/swaps")))),
         ("read_only_usr", Value::Bool(first("usr") == "ro")),
@@ -150,60 +155,43 @@ fn runtime(
         Value::object(texts.into_iter().chain([("cri", cri)]))
     };
     let known = sockets.first().copied().unwrap_or_default();
+    let containerd = Config::parse(file(CONTAINERD));
     let (name, driver) = match known {
-        "/run/containerd/containerd.sock" => ("containerd", containerd(file(CONTAINERD))),
+        "/run/containerd/containerd.sock" => {
+            ("containerd", containerd.as_ref().map_or("", Config::cgroup_driver))
+        }
         "/run/crio/crio.sock" => ("cri-o", crio(files)),
         "/run/cri-dockerd.sock" | "/run/docker.sock" => {
             ("docker", docker(file("/etc/docker/daemon.json"), cgroup))
         }
         _ => return object([""; 3], Value::Null(Type::Bool)),
     };
-    let cri = name != "containerd" || has_cri(file(CONTAINERD));
+    let cri = name != "containerd" || containerd.as_ref().is_none_or(Config::has_cri);
     // No pod was ever started with such a file, so its defaults say nothing about the host.
     let is_unusable = !cri || (name == "containerd" && is_config_rejected);
     object([name, known, if is_unusable { "" } else { driver }], cri.into())
 }
 
-fn setting<'a>(config: &'a str, key: &str) -> Option<&'a str> {
-    let lines = config.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let mut pairs = lines.filter_map(|line| line.split_once('=')).rev();
-    pairs.find(|(k, _)| k.trim() == key).map(|(_, value)| value.trim())
-}
-
-/// Returns the cgroup driver of containerd's default runtime.
-fn containerd(config: &str) -> &'static str {
-    let runtime = setting(config, "default_runtime_name").unwrap_or("runc");
-    let table = format!("runtimes.{}.options]", runtime.trim_matches(['"', '\'']));
-    let options = config.split_once(&table).map_or("", |(_, rest)| rest);
-    let options = options.split("[plugins.").next().unwrap_or_default();
-    let settings = [setting(options, "SystemdCgroup"), setting(config, "systemd_cgroup")];
-    if settings.contains(&Some("true")) { "systemd" } else { "cgroupfs" }
-}
-
-/// True if containerd's CRI plugin is enabled. Docker's packages disable it.
-fn has_cri(config: &str) -> bool {
-    let lines = config.lines().map(str::trim).filter(|line| !line.starts_with('#'));
-    let text: String = lines.collect();
-    let disabled = text.split_once("disabled_plugins").and_then(|(_, rest)| rest.split_once(']'));
-    !disabled.is_some_and(|(list, _)| list.contains("cri\"") || list.contains("cri'"))
-}
-
 fn crio(files: &BTreeMap<String, String>) -> &'static str {
+    let manager = |text: &str| {
+        let config: toml::Value = toml::from_str(text).ok()?;
+        config.get("crio")?.get("runtime")?.get("cgroup_manager")?.as_str().map(str::to_owned)
+    };
     let configs = files.iter().filter(|(path, _)| path.starts_with("/etc/crio/"));
-    let mut managers = configs.filter_map(|(_, config)| setting(config, "cgroup_manager"));
-    match managers.next_back().map(|manager| manager.trim_matches('"')) {
+    match configs.rev().find_map(|(_, text)| manager(text)).as_deref() {
         Some("cgroupfs") => "cgroupfs",
         _ => "systemd",
     }
 }
 
 fn docker(daemon: &str, cgroup: i64) -> &'static str {
-    if daemon.contains("native.cgroupdriver=systemd") {
-        "systemd"
-    } else if daemon.contains("native.cgroupdriver=cgroupfs") || cgroup == 1 {
-        "cgroupfs"
-    } else {
-        "systemd"
+    let daemon: serde_json::Value = serde_json::from_str(daemon).unwrap_or_default();
+    let options = daemon["exec-opts"].as_array().into_iter().flatten();
+    let mut options = options.filter_map(|option| option.as_str()?.split_once('='));
+    let driver = options.rfind(|(name, _)| name.trim() == "native.cgroupdriver");
+    match (driver.map(|(_, value)| value.trim()), cgroup) {
+        (Some("cgroupfs"), _) | (None, 1) => "cgroupfs",
+        _ => "systemd",
     }
 }
 
@@ -247,18 +235,9 @@ mod tests {
 
     #[test]
     fn cgroup_drivers_are_read_where_they_are_set() {
-        let table =
-            |name: &str, line: &str| format!("[plugins.x.runtimes.{name}.options]\n{line}\n");
-        let both = table("runc", "SystemdCgroup = true") + &table("kata", "SystemdCgroup = false");
-        assert_eq!(containerd(&both), "systemd");
-        assert_eq!(containerd(&format!("default_runtime_name = 'kata'\n{both}")), "cgroupfs");
-        assert_eq!(containerd(&table("runc", "# SystemdCgroup = true")), "cgroupfs");
-        assert!(has_cri(
-            "# disabled_plugins = [\"cri\"]\ndisabled_plugins = []\n[plugins.\"cri\"]\n"
-        ));
-        assert!(!has_cri(
-            "version = 2\ndisabled_plugins = [\n  \"io.containerd.grpc.v1.cri\"\n]\n"
-        ));
+        let config = "[crio.runtime]\ncgroup_manager = 'cgroupfs' # not systemd".to_owned();
+        assert_eq!(crio(&[("/etc/crio/crio.conf".to_owned(), config)].into()), "cgroupfs");
+        assert_eq!(docker(r#"{"exec-opts": ["native.cgroupdriver = systemd"]}"#, 1), "systemd");
         assert_eq!(docker("", 2), "systemd");
         assert_eq!(docker("", 1), "cgroupfs");
     }

@@ -13,16 +13,16 @@ version() {
     esac
     printf '%s %s %s\n' "$1" "$i" "${v%%"$NL"*}"
 }
-# Sets k to the kubelet binary of the host's own unit, ignoring our drop-in.
-find_kubelet() {
-    for d in /etc /run /usr/local/lib /usr/lib /lib; do
-        if [ -f "$d/systemd/system/kubelet.service" ]; then break; fi
+# Prints the version of the kubelet on the PATH, and of each that a line of the files "$@" could
+# start. Which one the unit does start is decided from the files, without a second round trip.
+kubelet_versions() {
+    on_path=$(command -v kubelet)
+    printf 'kubelet_on_path %s\n' "$on_path"
+    pattern='^\s*(ExecStart\s*=)?[^/#;[:alnum:]]*/\S*/kubelet([^-./_[:alnum:]]|$)'
+    candidates=$on_path$NL$(grep -ohsE "$pattern" -- "$@")
+    for k in $(printf '%s\n' "$candidates" | grep -o '/.*/kubelet' | sort -u); do
+        if [ -f "$k" ]; then version "kubelet:$k" "$k"; fi
     done
-    set -- "$d/systemd/system/kubelet.service"
-    for d in /lib /usr/lib /run /etc; do set -- "$@" "$d/systemd/system/kubelet.service.d"/*.conf; done
-    k=$(sed -nE '/etcd-service-manager/!s,^ExecStart *= *[-@:+!]*(/[^ ]*/kubelet)( .*)?$,\1,p' "$@" 2>/dev/null)
-    k=${k##*"$NL"}
-    if [ ! -x "$k" ]; then k=$(command -v kubelet); fi
 }
 facts() {
     printf '@facts\n'
@@ -35,10 +35,14 @@ facts() {
         # A process name can contain `pid=` too.
         case ${p%%,*} in *[!0-9]*) ;; *) set -- "$@" "/proc/${p%%,*}/cgroup" ;; esac
     done
+    kubelet_units=
+    for d in /lib /usr/lib /usr/local/lib /run /etc; do
+        f=$d/systemd/system/kubelet.service
+        kubelet_units="$kubelet_units $f $f.d/*.conf"
+    done
     for f in /proc/sys/kernel/hostname /etc/machine-id /etc/os-release /proc/net/fib_trie /proc/net/if_inet6 /proc/swaps \
         /etc/containerd/config.toml /etc/docker/daemon.json /etc/crio/crio.conf /etc/crio/crio.conf.d/*.conf \
-        /etc/systemd/system/kubelet.service.d/*.conf /run/systemd/system/kubelet.service.d/*.conf \
-        /usr/lib/systemd/system/kubelet.service.d/*.conf /lib/systemd/system/kubelet.service.d/*.conf; do
+        $kubelet_units; do
         if [ -r "$f" ]; then set -- "$@" "$f"; fi
     done
     head -v -c 131072 -- "$@" 2>/dev/null | base64 -w 0
@@ -71,9 +75,7 @@ facts() {
     # Kernels before 6.1 do not have this file.
     read -r m 2>/dev/null </proc/sys/kernel/arch || m=$(uname -m)
     printf 'arch %s\n' "$m"
-    find_kubelet
-    version kubelet "$k"
-    printf 'kubelet_path %s\n' "$k"
+    kubelet_versions $kubelet_units
     version kubeadm "$(command -v kubeadm)" version -oshort
     version etcd "$(command -v etcd)"
     printf 'clock %s\n' "$(date +%s%N)"

@@ -9,7 +9,11 @@ pub mod act;
 pub mod ask;
 mod evidence;
 pub mod facts;
-mod start;
+mod fields;
+mod formats;
+mod mounts;
+mod readers;
+pub(super) mod start;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +22,7 @@ use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
+pub use self::formats::environment::parse_environment_file;
 use super::binary_cache::BinaryCache;
 use super::sh;
 

@@ -1,3 +1,5 @@
+# `PodSettings` assigns the variables in upper case that describe the kubelet and its runtime.
+
 # Has the kubelet run `etcd --version` from image $3, as the static pod with manifest $2, until the
 # command $4 succeeds or $1 seconds have passed. Prints the reason for a failure.
 #
@@ -11,8 +13,7 @@ with_test_pod() (
     trap remove_test_pod EXIT
     trap 'exit 1' HUP INT TERM PIPE
     case $3 in *[!A-Za-z0-9._:/@-]*) echo "$3 is not the name of an image." && exit 1 ;; esac
-    kubelet_setting pod-logs-dir podLogsDir || value=
-    logs=${value:-/var/log/pods}/kube-system_$pod-
+    logs=${POD_LOGS_DIR:-/var/log/pods}/kube-system_$pod-
     # Whoever can write to this directory is root anyway, so links in it are no risk.
     rm -f -- "$manifest" && cat >"$staged" <<X && mv -fT -- "$staged" "$manifest" || exit
 apiVersion: v1
@@ -61,10 +62,9 @@ remove_test_pod() {
 # only member stopped first, the request would hang, and etcd would stay down for minutes. The
 # kubelet sends it right after it has removed the pod's directory (HandlePodCleanups).
 await_mirror_pod_deletion() {
-    kubelet_setting kubeconfig '' && [ -n "$value" ] || return 0
-    kubelet_setting root-dir '' || value=
+    "$IS_NODE" || return 0
     set -- "$logs"*
-    pod_dir=${value:-/var/lib/kubelet}/pods/${1##*_}
+    pod_dir=${KUBELET_ROOT_DIR:-/var/lib/kubelet}/pods/${1##*_}
     deadline=$(($(date +%s) + 30 * SCALE))
     while [ -d "$pod_dir" ] && [ "$(date +%s)" -lt "$deadline" ]; do sleep 0.2; done
     sleep 1
@@ -83,38 +83,41 @@ has_printed_version() {
     timeout $((10 * SCALE)) docker ps --all --quiet --filter "name=k8s_test_$pod-" 2>/dev/null |
         xargs -r -n 1 timeout $((10 * SCALE)) docker logs 2>&1 | grep -qE "$version_line"
 }
+# Succeeds if $images has image $1, whose registry may be implied.
+has_image() {
+    case $1 in *@*) set -- "@${1#*@}" ;; */*) ;; *) set -- "/$1" ;; esac
+    case $images$NL in *"$1$NL"*) ;; *) return 1 ;; esac
+}
+list_images() { images=$(limited ctr --namespace=k8s.io images list --quiet 2>/dev/null); }
 is_pulled() { [ $((polls % 10)) = 9 ] && list_images && has_image "$1"; }
 test_pod() { e=$(with_test_pod "$1" "$2" "$3" has_printed_version) || fail x "$e"; }
-# Succeeds unless the kubelet or its runtime is known to be down.
-kubelet_works() {
-    why=
-    { unit_runs kubelet.service; [ -n "$why" ] || runtime_runs; } >/dev/null 2>&1 </dev/null
-    [ -z "$why" ]
-}
 # Pulls image $2 into containerd, and sets $e on failure. `ctr` pulls by itself, without containerd's
 # mirrors and proxy, so it is the last resort. $3 is the file name of a test pod's manifest.
 pull_into_containerd() {
-    if kubelet_works && main_process kubelet.service && kubelet_setting pod-manifest-path staticPodPath && [ -d "$value" ]; then
-        e=$(with_test_pod "$1" "$value/$3" "$2" is_pulled)
+    if ! "$IS_KUBELET_DOWN" && [ -d "$MANIFESTS_DIR" ]; then
+        has_credentials=true
+        e=$(with_test_pod "$1" "$MANIFESTS_DIR/$3" "$2" is_pulled)
         return
     fi
-    hosts_dir=/etc/containerd/certs.d proxies=
-    value=$(containerd config dump 2>/dev/null | sed -nE "s/^ *config_path = [\"'](\/[^:]*).*[\"']\$/\1/p" | grep -v nri | head -n 1)
-    hosts_dir=${value:-$hosts_dir}
-    if main_process containerd.service; then
-        proxies=$(tr '\000' '\n' <"$main/environ" | grep -iE '^(https?|no)_proxy=')
-    fi
+    hosts_dir=${HOSTS_DIR:-/etc/containerd/certs.d}
+    pid=$(systemctl show --value -p MainPID containerd.service 2>/dev/null)
+    proxies=$(grep -sziE '^(https?|no)_proxy=' "/proc/$pid/environ" | tr '\000' '\n')
     # A proxy's URL can have a password, so it must not be an argument.
     e=$(
         IFS=$NL
         set -f
         for proxy in $proxies; do export "${proxy?}"; done
-        attempt "$1" ctr --namespace=k8s.io images pull --hosts-dir "$hosts_dir" "$2" || ! printf %s "$e"
-    )
+        attempt "$1" ctr --namespace=k8s.io images pull --hosts-dir "$hosts_dir" "$2"
+        printf %s "$e"
+        exit "$r"
+    ) && return
+    if [ $? = 124 ]; then failure_kind=t; fi
+    return 1
 }
 # Pulls image $2 as the kubelet does. crictl, docker and ctr lack the kubelet's credentials, so if
 # the registry refuses them, or if the host has none of them, the pull is left to the kubelet.
 pull_image() {
+    failure_kind=x has_credentials=false
     if crictl info >/dev/null 2>&1; then
         crictl inspecti -- "$2" >/dev/null 2>&1 && return 0
         attempt "$1" crictl pull -- "$2" && return 0
@@ -126,11 +129,12 @@ pull_image() {
     else
         return 0
     fi
-    case $e in
-    *'The kubelet '*) ;;
-    *401* | *403* | *nauthorized* | *denied* | *authorization*) return 0 ;;
+    # Each pattern has a space, so that it cannot match within the name or the digest of an image.
+    "$has_credentials" || case "$e " in
+    *' 40'[13][' ,:']* | *'nauthorized: '* | *'nauthorized '*) return 0 ;;
+    *'denied: '* | *' denied'* | *'authorization '*) return 0 ;;
     esac
-    fail x "The image is not on the host and could not be fetched: $e"
+    fail "$failure_kind" "The image is not on the host and could not be fetched: $e"
 }
 # Prints the processes that have locked file $1. A single read of the list can skip a lock.
 holders_of() {
@@ -141,7 +145,7 @@ holders_of() {
 # Terminates the process that has locked file $1, if the kubelet cannot. One that works is left to
 # do it, because it would restart a container that exits before it has noticed the removal.
 stop_orphan() {
-    kubelet_works && return 0
+    "$IS_KUBELET_DOWN" || return 0
     for pid in $(holders_of "$1"); do kill "$pid"; done
     return 0
 }

@@ -1,39 +1,61 @@
-//! Compiles the requirements for the start of a service into the tests of `start.sh`.
+//! Judges whether a service that runs could start again.
+//!
+//! Each rule is a pure function of an [`Inspection`], and returns an obstacle only on definite
+//! evidence. A missing tool, a timeout, an unfamiliar layout or a file that cannot be parsed is
+//! "unknown", which the rules pass on with `?`.
+//!
+//! The files can contain secrets. An obstacle names paths, units and flags, and never quotes a
+//! file or the error of a parser.
+
+mod files;
+mod inspection;
+mod kubelet;
+mod kubelet_settings;
+mod pod_steps;
+mod runtime;
+mod unit;
 
 use quorate_engine::world::StartRequirement;
 
-use crate::transport::sh;
+pub(crate) use self::inspection::Inspection;
+pub(crate) use self::pod_steps::PodSettings;
+use self::unit::Unit;
 
-/// The tests. A script contains them only if it uses one, because they are long.
+/// The shell functions that an inspection calls.
 pub(super) const LIBRARY: &str = include_str!("start.sh");
 
-/// Returns the call of the test for a requirement.
-pub(super) fn test(requirement: &StartRequirement) -> String {
-    fn or_empty(text: &Option<String>) -> &str {
-        text.as_deref().unwrap_or_default()
-    }
-    let words: Vec<&str> = match requirement {
-        StartRequirement::UnitLoads(unit) => vec!["unit_loads", unit],
-        StartRequirement::UnitDependencies(unit) => vec!["unit_dependencies", unit],
-        StartRequirement::UnitUser(unit) => vec!["unit_user", unit],
-        StartRequirement::UnitCommand(unit) => vec!["unit_command", unit],
-        StartRequirement::UnitEnvironment(unit) => vec!["unit_environment", unit],
-        StartRequirement::UnitEnabled(unit) => vec!["unit_enabled", unit],
-        StartRequirement::UnitRuns(unit) => vec!["unit_runs", unit],
-        StartRequirement::ReadablePem { unit, path } => vec!["readable_pem", or_empty(unit), path],
-        StartRequirement::WritableData { unit, path } => {
-            vec!["writable_data", or_empty(unit), path]
-        }
-        StartRequirement::DataExists(path) => vec!["data_exists", path],
-        StartRequirement::KubeletStarts(manifest) => vec!["kubelet_starts", manifest],
-        StartRequirement::RuntimeRuns => vec!["runtime_runs"],
-        StartRequirement::RuntimeStarts => vec!["runtime_starts"],
-        StartRequirement::RuntimeDriver(driver) => vec!["runtime_driver", driver],
-        StartRequirement::Images { manifest } => vec!["images_present", or_empty(manifest)],
-        StartRequirement::OfRuntime { endpoint, requirement } => {
-            return format!("with_runtime {} {}", sh::quote(endpoint), test(requirement));
-        }
-        StartRequirement::OnlyManifest { manifest, pod } => vec!["only_manifest", manifest, pod],
-    };
-    format!("as_root {}", sh::join(words))
+/// Returns why a host does not meet a requirement, as a clause.
+pub(crate) fn obstacle(host: &Inspection, requirement: &StartRequirement) -> Option<String> {
+    judge(host, requirement, None)
 }
+
+/// `endpoint` is that of the container runtime to judge in place of the kubelet's current one.
+fn judge(
+    host: &Inspection,
+    requirement: &StartRequirement,
+    endpoint: Option<&str>,
+) -> Option<String> {
+    use StartRequirement::*;
+    match requirement {
+        UnitLoads(name) => Unit::of(host, name)?.cannot_load(),
+        UnitDependencies(name) => Unit::of(host, name)?.lacks_dependency(),
+        UnitUser(name) => Unit::of(host, name)?.lacks_user(),
+        UnitCommand(name) => Unit::of(host, name)?.cannot_execute(),
+        UnitEnvironment(name) => Unit::of(host, name)?.lacks_environment_file(),
+        UnitEnabled(name) => Unit::of(host, name)?.disabled(),
+        UnitRuns(name) => Unit::of(host, name)?.not_running(),
+        ReadablePem { unit, path } => files::unreadable_pem(host, unit.as_deref(), path),
+        WritableData { unit, path } => files::unwritable_data(host, unit.as_deref(), path),
+        DataExists(path) => host.lacks(path).then(|| format!("{path} is missing")),
+        KubeletStarts(manifest) => kubelet::cannot_start(host, manifest),
+        RuntimeRuns => runtime::not_running(host, endpoint),
+        RuntimeStarts => runtime::cannot_start(host, endpoint),
+        RuntimeDriver(driver) => runtime::other_driver(host, endpoint, driver),
+        Images { manifest } => runtime::lacks_image(host, endpoint, manifest.as_deref()),
+        OfRuntime { endpoint, requirement } => judge(host, requirement, Some(endpoint)),
+        OnlyManifest { manifest, pod } => files::second_manifest(host, manifest, pod),
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -59,12 +59,9 @@ fn odd_manifests<'a>(existing: &[&'a str]) -> Vec<&'a str> {
 
 /// Returns the third-party drop-ins that set kubelet's command line.
 fn drop_ins(files: &BTreeMap<String, String>) -> Vec<&str> {
-    let commands =
-        |text: &str| text.lines().any(|line| line.trim_start().starts_with("ExecStart="));
-    let ours = |text: &str| text.contains("etcd-service-manager");
     let drop_ins = files.iter().filter(|(path, _)| path.contains("/kubelet.service.d/"));
     drop_ins
-        .filter(|(_, text)| commands(text) && !ours(text))
+        .filter(|(_, text)| !super::kubelet_unit::foreign_commands(text).is_empty())
         .map(|(path, _)| path.as_str())
         .collect()
 }
