@@ -9,7 +9,7 @@ mod variables;
 use std::ffi::OsString;
 use std::time::Duration;
 
-use clap::{Arg, ArgAction, Args as ClapArgs, ColorChoice, Parser};
+use clap::{Arg, ArgAction, ArgMatches, Args as ClapArgs, ColorChoice, Parser};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Extent, Goal, PlanOptions, Target};
@@ -33,6 +33,7 @@ pub struct WorkArgs {
     pub verbose: bool,
     /// Limit the number of concurrent operations.
     #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(overrides_with = "parallelism")]
     pub parallelism: u16,
     /// Hold the state lock during the operation; "false" is dangerous if other runs can start.
     #[arg(long, default_value_t = true)]
@@ -98,6 +99,8 @@ impl WorkArgs {
 pub struct LockArgs {
     /// How long to wait for the state lock, such as 30s or 5m.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration)]
+    // An advised command repeats the option, which `QUORATE_CLI_ARGS` may add as well.
+    #[arg(overrides_with = "lock_timeout")]
     pub lock_timeout: Duration,
 }
 
@@ -111,7 +114,7 @@ pub fn switch(flag: Arg) -> Arg {
 pub fn parse<P: Parser>(
     typed: impl IntoIterator<Item = OsString>,
     variable: &dyn Fn(&str) -> Option<OsString>,
-) -> Result<P, clap::Error> {
+) -> Result<(P, ArgMatches), clap::Error> {
     let command = P::command();
     let flags = Flags::of(&command);
     let typed: Vec<OsString> = typed.into_iter().collect();
@@ -121,7 +124,7 @@ pub fn parse<P: Parser>(
     let is_plain = line.iter().any(|arg| arg == "--no-color");
     let command = command.color(if is_plain { ColorChoice::Never } else { ColorChoice::Auto });
     let matches = command.clone().try_get_matches_from(&line);
-    let parsed = matches.and_then(|matches| P::from_arg_matches(&matches));
+    let parsed = matches.and_then(|matches| Ok((P::from_arg_matches(&matches)?, matches)));
     parsed.map_err(|error| mistyped::suggest(error, &command, &line))
 }
 

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{self, SettingsBlock, settings_of};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::resource::Env as _;
@@ -98,7 +99,7 @@ impl SavedBackend {
 
 fn unreadable(reason: impl Display) -> Diagnostic {
     let detail = format!("Reading {} failed: {reason}.", file().display());
-    let help = "Run \"quorate init -reconfigure\" to recreate the file.";
+    let help = help!("Run \"{}\" to recreate the file.", Quorate::Init.with("-reconfigure"));
     Diagnostic::external("Cannot read the backend settings", detail).help(help)
 }
 
@@ -177,8 +178,12 @@ pub fn of_config(
     let required = |detail: &str| Diagnostic::error("Backend initialization required", detail);
     let error = if file().exists() {
         required("The backend configuration has changed since the last \"quorate init\".").help(
-            "Run \"quorate init -migrate-state\" to copy the state to the new backend, or \
-             \"quorate init -reconfigure\" to use the state that is already there.",
+            help!(
+                "Run \"{}\" to copy the state to the new backend, or \"{}\" to use the state that \
+                 is already there.",
+                Quorate::Init.with("-migrate-state"),
+                Quorate::Init.with("-reconfigure")
+            ),
         )
     } else {
         let detail = format!(
@@ -186,7 +191,7 @@ pub fn of_config(
              yet.",
             settings.kind().name()
         );
-        required(&detail).help("Run \"quorate init\" first.")
+        required(&detail).help(help!("Run \"{}\" first.", Quorate::Init))
     };
     Err(error.into())
 }

@@ -32,7 +32,6 @@ mod reporter;
 mod reseal;
 mod restart;
 mod restore;
-mod resume_hint;
 mod show;
 mod snapshot;
 mod state;
@@ -47,10 +46,11 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::{CommandFactory as _, Parser, Subcommand};
+use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_engine::state::Lease as _;
 
-use crate::args::WorkArgs;
 use crate::args::completion::Shell;
+use crate::args::{VariableArgs, WorkArgs};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::review::Detail;
@@ -197,6 +197,42 @@ impl Command {
             Command::Restore(args) => Some(args.work()),
             _ => None,
         }
+    }
+
+    /// Returns the options of `plan`, `apply` or `destroy`, if they are valid.
+    pub fn plan_options(&self) -> Option<PlanOptions> {
+        let goal = match self {
+            Command::Plan(args) if args.destroy => Goal::Destroy,
+            Command::Destroy(_) => Goal::Destroy,
+            Command::Plan(_) | Command::Apply(_) => Goal::Converge,
+            _ => return None,
+        };
+        self.work()?.plan_options(goal).ok()
+    }
+
+    /// Returns the values of `-var` and `-var-file`.
+    pub fn variables(&self) -> VariableArgs {
+        match self {
+            Command::Validate(args) => args.variables.clone(),
+            Command::Graph(args) => args.variables.clone(),
+            #[cfg(feature = "console")]
+            Command::Console(args) => args.variables.clone(),
+            _ => self.work().map(|work| work.variables).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the SSH destination that the command uses in place of a state.
+    pub fn host_without_state(&self) -> Option<&str> {
+        match self {
+            Command::Status(args) => args.host.as_deref(),
+            Command::Snapshot(snapshot::SnapshotCommand::Save { host, .. }) => host.as_deref(),
+            _ => None,
+        }
+    }
+
+    /// Returns true for `apply FILE`.
+    pub fn applies_saved_plan(&self) -> bool {
+        matches!(self, Command::Apply(args) if args.file.is_some())
     }
 
     /// Returns the level of detail for rendering plans.

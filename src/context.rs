@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_engine::apply::Halt;
@@ -34,8 +33,6 @@ pub struct Context {
     pub diagnostics: Diagnostics,
     /// The locks that this process holds.
     pub locks: Arc<HeldLocks>,
-    /// The directory given with `-C`, if any.
-    pub chdir: Option<PathBuf>,
 }
 
 /// The reason that a command stopped early.
@@ -104,7 +101,10 @@ impl Context {
     pub fn config(&mut self) -> Result<Config, Stop> {
         self.diagnostics.extend_with(terraform_names::files());
         let files = self.environment.files();
-        Ok(load(".", &files, &builtin_modules(), &mut self.sources, &mut self.diagnostics)?)
+        let config =
+            load(".", &files, &builtin_modules(), &mut self.sources, &mut self.diagnostics)?;
+        self.ui.invocation.learn_from(&config);
+        Ok(config)
     }
 
     /// Adds the error of a command to the diagnostics, and returns its exit status.

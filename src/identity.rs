@@ -262,7 +262,7 @@ mod tests {
             LocalIdentity::new(Location::File("/nonexistent/identity.txt".into()), vec![]);
         let refused = identity.seal(b"x").unwrap_err();
         assert_eq!(refused.summary, "Identity not found");
-        assert!(refused.help.unwrap().contains("quorate init"));
+        assert!(refused.help.unwrap().plain().contains("quorate init"));
     }
 
     #[test]
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(&**opened, b"secret");
         let refused = LocalIdentity::new(Location::File(two), vec![]).unseal(&sealed).unwrap_err();
         assert_eq!(refused.summary, "Cannot decrypt secret");
-        assert!(refused.help.unwrap().contains(VARIABLE));
+        assert!(refused.help.unwrap().plain().contains(VARIABLE));
     }
 
     #[test]

@@ -16,6 +16,7 @@ mod environment;
 mod exit;
 mod identity;
 mod interrupt;
+pub mod invocation;
 mod log;
 mod recipients;
 mod reference;
@@ -48,6 +49,7 @@ use commands::Args;
 use context::Context;
 use environment::Environment;
 use exit::Exit;
+use invocation::Invocation;
 use ui::Ui;
 
 /// Runs the CLI with the arguments and environment of this process.
@@ -58,19 +60,18 @@ pub fn run() -> ExitCode {
     }
     let environment: Environment = std::env::vars_os().collect();
     let variable = |name: &str| environment.get(name);
-    let args: Args = match args::parse(std::env::args_os(), &variable) {
-        Ok(args) => args,
+    let (args, matches) = match args::parse::<Args>(std::env::args_os(), &variable) {
+        Ok(parsed) => parsed,
         Err(error) => return print_clap_output(&error),
     };
     let mut context = Context {
         environment,
-        ui: Ui::of_process(args.no_color),
+        ui: Ui::of_process(args.no_color, Invocation::of(&args, &matches)),
         sources: Sources::default(),
         diagnostics: Diagnostics::default(),
         locks: Arc::default(),
-        chdir: args.chdir.clone(),
     };
-    let exit = match prepare(&context) {
+    let exit = match prepare(&context, &args) {
         Ok(()) => commands::run(&mut context, &args),
         Err(diagnostic) => {
             context.diagnostics.push(diagnostic);
@@ -83,7 +84,7 @@ pub fn run() -> ExitCode {
 
 /// Starts logging and changes to the `-C` directory. All relative paths, including those in the
 /// configuration, are then resolved against that directory.
-fn prepare(context: &Context) -> Result<(), Diagnostic> {
+fn prepare(context: &Context, args: &Args) -> Result<(), Diagnostic> {
     let no_log = |reason| Diagnostic::error("Cannot start logging", format!("{reason}."));
     log::start(&context.environment).map_err(no_log)?;
     if let Some(text) = context.environment.get("QUORATE_TIMEOUT_SCALE") {
@@ -92,7 +93,7 @@ fn prepare(context: &Context) -> Result<(), Diagnostic> {
         let scale = scale.ok_or_else(|| Diagnostic::error("Invalid value", detail))?;
         quorate_engine::timeout::SCALE.get_or_init(|| scale);
     }
-    if let Some(dir) = &context.chdir {
+    if let Some(dir) = &args.chdir {
         std::env::set_current_dir(dir).map_err(|error| {
             let detail = format!("Changing to {} (given with -C) failed: {error}.", dir.display());
             Diagnostic::error("Invalid working directory", detail)

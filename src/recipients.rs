@@ -3,6 +3,7 @@
 //! The state is re-encrypted after the plan's jobs, because these hold ciphertexts from the state
 //! and would write them back. Secrets that the jobs create are already for the new recipients.
 
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::config::Settings;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::Plan;
@@ -109,7 +110,10 @@ fn key_after(
         removed.join(", "),
         signing::FILE
     );
-    let help = "Run \"quorate state reseal -prepare\", and commit the file with this change.";
+    let help = help!(
+        "Run \"{}\", and commit the file with this change.",
+        Quorate::StateReseal.with("-prepare")
+    );
     Err(Diagnostic::error("New signing key required", detail).help(help))
 }
 
@@ -142,7 +146,8 @@ pub fn unreadable_warning(ciphertexts: usize) -> Option<Diagnostic> {
          a ciphertext do not change.",
         count(ciphertexts, "age ciphertext")
     );
-    let help = "To update outdated copies, run \"quorate apply\".";
+    let help =
+        help!("To update outdated copies, run \"{}\".", Quorate::Apply.scope(Scope::AsWritten));
     Some(Diagnostic::warning("Some ciphertexts are not re-encrypted", detail).help(help))
 }
 
@@ -156,6 +161,9 @@ pub fn drift_warning(state: &State, settings: &Settings) -> Option<Diagnostic> {
     for recipient in removed {
         detail.push_str(&format!("\n  - {recipient} can still decrypt"));
     }
-    let help = "This command does not change them. Run \"quorate apply\" without options.";
+    let help = help!(
+        "This command does not change them. Run \"{}\" without options.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
     Some(Diagnostic::warning("Recipients have changed", detail).help(help))
 }

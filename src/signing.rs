@@ -13,6 +13,7 @@
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Env;
 use quorate_engine::state::{
@@ -130,11 +131,13 @@ impl KeyFile {
             return Ok(file);
         }
         let detail = format!("The state {place} must be signed, but this directory has no {FILE}.");
-        Err(Diagnostic::error("No signing key", detail).help(
-            "For a new state, run \"quorate init\" without -input=false, and commit the file. \
-             Otherwise, get it from version control. If it is lost, sign a copy of the state that \
-             you have reviewed with \"quorate state push -force FILE\".",
-        ))
+        Err(Diagnostic::error("No signing key", detail).help(help!(
+            "For a new state, run \"{}\" without -input=false, and commit the file. Otherwise, get \
+             it from version control. If it is lost, sign a copy of the state that you have \
+             reviewed with \"{}\".",
+            Quorate::Init,
+            Quorate::StatePush.with_all(["-force", "FILE"])
+        )))
     }
 
     /// Returns the file without the keys before the one of a locked state, unless that is local.
@@ -183,8 +186,11 @@ impl KeyFile {
         }
         let detail = "The state records the removal of a recipient, but is signed with the key that \
                       this recipient knows. Someone has replaced it. Nothing was changed.";
-        let help = "Take away their access to the backend, and review the state as SECURITY.md \
-                    describes. Then sign it with a new key: quorate state reseal";
+        let help = help!(
+            "Take away their access to the backend, and review the state as SECURITY.md describes. \
+             Then sign it with a new key: {}",
+            Quorate::StateReseal
+        );
         Err(Diagnostic::error("State has the old signing key", detail).help(help))
     }
 
@@ -202,7 +208,7 @@ impl KeyFile {
         let detail = format!(
             "{FILE} was created for other recipients than are configured now. Nothing was changed."
         );
-        let help = format!("Delete {FILE}, run \"quorate init\", and commit the new file.");
+        let help = help!("Delete {FILE}, run \"{}\", and commit the new file.", Quorate::Init);
         Err(Diagnostic::error("New signing key required", detail).help(help))
     }
 
@@ -358,14 +364,20 @@ pub fn old_key_is_accepted(has_switched: bool) -> Diagnostic {
     let (progress, help) = if has_switched {
         (
             "The state has switched to the new key.",
-            "To drop the old key, run \"quorate state reseal -prepare\", and commit the file.",
+            help!(
+                "To drop the old key, run \"{}\", and commit the file.",
+                Quorate::StateReseal.with("-prepare")
+            ),
         )
     } else {
         (
             "The state is signed with the old key.",
-            "Apply the removal of the recipient. If it was applied before, someone has replaced \
-             the state since: see SECURITY.md. If it was reverted, run \"quorate state reseal \
-             -prepare\", and commit the file.",
+            help!(
+                "Apply the removal of the recipient. If it was applied before, someone has \
+                 replaced the state since: see SECURITY.md. If it was reverted, run \"{}\", and \
+                 commit the file.",
+                Quorate::StateReseal.with("-prepare")
+            ),
         )
     };
     let detail = format!(

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::state::{Backup, StoreError};
 
@@ -14,10 +15,11 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
         detail = format!("{} {source}.", detail.trim_end_matches('.').to_owned() + ":");
     }
     match error {
-        StoreError::Locked { .. } => Diagnostic::external("State locked", detail).help(
+        StoreError::Locked { .. } => Diagnostic::external("State locked", detail).help(help!(
             "Wait for the lock, for example with -lock-timeout=5m. If the process that holds it is \
-             no longer running, release it with \"quorate force-unlock ID\".",
-        ),
+             no longer running, release it with \"{}\".",
+            Quorate::ForceUnlock.with("ID")
+        )),
         StoreError::Newer { .. } => Diagnostic::error("Unsupported state version", detail)
             .help("Use the Quorate version that wrote the state, or a newer one."),
         StoreError::NewerQuorate { version, .. } => {
@@ -33,28 +35,31 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
         }
         StoreError::Unverified { .. } => Diagnostic::external("Cannot verify the state", detail)
             .of_kind(ErrorKind::UnverifiedState)
-            .help(UNVERIFIED),
-        StoreError::Outdated(..) => Diagnostic::external("State is outdated", detail).help(
+            .help(unverified_help()),
+        StoreError::Outdated(..) => Diagnostic::external("State is outdated", detail).help(help!(
             "Find out who restored an earlier version, and restore the latest one in the backend. \
-             To keep this version, save it with \"quorate state pull\", compare it with \
-             quorate.backup, and run \"quorate state push -force FILE\".",
-        ),
+             To keep this version, save it with \"{}\", compare it with quorate.backup, and run \
+             \"{}\".",
+            Quorate::StatePull,
+            Quorate::StatePush.with_all(["-force", "FILE"])
+        )),
         StoreError::DamagedJournal { path, valid_lines: intact, .. } => {
             Diagnostic::external("Journal damaged", detail)
                 .help(damaged_journal_help(path, *intact))
         }
         StoreError::ForeignJournal { path, .. } => {
-            Diagnostic::external("Journal belongs to another state", detail).help(format!(
-                "Restore the state that the journal belongs to:\n  quorate state push -force \
-                 FILE\nTo continue without the journal, rename it:\n{}\n{LOST}",
+            Diagnostic::external("Journal belongs to another state", detail).help(help!(
+                "Restore the state that the journal belongs to:\n  {}\nTo continue without the \
+                 journal, rename it:\n{}\n{LOST}",
+                Quorate::StatePush.with_all(["-force", "FILE"]),
                 aside(path)
             ))
         }
-        StoreError::Missing { .. } => Diagnostic::external("State missing", detail).help(
+        StoreError::Missing { .. } => Diagnostic::external("State missing", detail).help(help!(
             "Restore the state from a copy or from its backup (.backup), then run the command \
-             again:\n  quorate state push -force FILE\nDelete the journal only if none of its \
-             objects still exists.",
-        ),
+             again:\n  {}\nDelete the journal only if none of its objects still exists.",
+            Quorate::StatePush.with_all(["-force", "FILE"])
+        )),
         StoreError::Io { .. } | StoreError::Backend { .. } => {
             Diagnostic::external("Cannot access the state", detail)
         }
@@ -63,10 +68,10 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
              in its journal. Run the command again.",
         ),
         StoreError::StillLocked { id, .. } => Diagnostic::external("State still locked", detail)
-            .help(format!(
+            .help(help!(
                 "The command has finished and no longer needs its lock. Fix the cause, then \
-                 release the lock:\n  quorate force-unlock {}",
-                shell_word(id)
+                 release the lock:\n  {}",
+                Quorate::ForceUnlock.with(id.to_string())
             )),
         StoreError::NotUnlocked { .. } => Diagnostic::error("Cannot unlock the state", detail),
         StoreError::Refused { .. } => Diagnostic::error("Cannot replace the state", detail),
@@ -74,29 +79,37 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
 }
 
 /// Returns the recovery instructions for a corrupt state.
-fn corrupt_state_help(backup: Option<&Backup>) -> String {
+fn corrupt_state_help(backup: Option<&Backup>) -> Help {
     let restore = match backup {
-        Some(Backup { path, serial, objects }) => format!(
+        Some(Backup { path, serial, objects }) => help!(
             "The backup contains the state before the last change (serial {serial}, {objects} \
-             objects). To restore it:\n  quorate state push -force {}\nIf you have a newer copy, \
-             push that instead.",
-            shell_path(path)
+             objects). To restore it:\n  {}\nIf you have a newer copy, push that instead.",
+            Quorate::StatePush.with("-force").with(path.display().to_string())
         ),
         None => {
-            "There is no backup. Restore a copy with \"quorate state push -force FILE\".".to_owned()
+            help!(
+                "There is no backup. Restore a copy with \"{}\".",
+                Quorate::StatePush.with_all(["-force", "FILE"])
+            )
         }
     };
-    format!(
-        "{restore} The damaged file is kept with the suffix .damaged. The next plan compares the \
-         restored state with the hosts. Delete the state only if nothing was ever applied."
+    help!(
+        "{} The damaged file is kept with the suffix .damaged. The next plan compares the restored \
+         state with the hosts. Delete the state only if nothing was ever applied.",
+        restore
     )
 }
 
 /// The recovery instructions for a state without a valid signature.
-const UNVERIFIED: &str = "If \"quorate state reseal\" was interrupted, run it again. Otherwise, \
-    check that quorate.signing-key is the latest version. If it is, find out who wrote the state, \
-    and restore an earlier version in the backend. To sign a copy that you have reviewed, such as \
-    quorate.backup, run \"quorate state push -force FILE\".";
+fn unverified_help() -> Help {
+    help!(
+        "If \"{}\" was interrupted, run it again. Otherwise, check that quorate.signing-key is the \
+         latest version. If it is, find out who wrote the state, and restore an earlier version in \
+         the backend. To sign a copy that you have reviewed, such as quorate.backup, run \"{}\".",
+        Quorate::StateReseal,
+        Quorate::StatePush.with_all(["-force", "FILE"])
+    )
+}
 
 /// The consequences of discarding a journal.
 const LOST: &str = "Objects recorded only in the journal then exist on their hosts but not in the \
@@ -146,6 +159,6 @@ mod tests {
         let error = StoreError::Locked { path: "s.json".into(), holder: None };
         let diagnostic = state_failed(&error);
         assert_eq!(diagnostic.detail, "The state s.json is locked.");
-        assert!(diagnostic.help.is_some_and(|help| help.contains("-lock-timeout")));
+        assert!(diagnostic.help.is_some_and(|help| help.plain().contains("-lock-timeout")));
     }
 }

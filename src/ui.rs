@@ -8,6 +8,7 @@ use anstream::{AutoStream, ColorChoice};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::source::Sources;
 
+use crate::invocation::Invocation;
 use crate::review::{Detail, Field};
 use crate::terminal::Terminal;
 use crate::text::clean;
@@ -30,6 +31,8 @@ pub struct Ui {
     pub view: ViewOptions,
     /// True if standard output is a terminal that can update progress in place.
     pub is_live: bool,
+    /// How Quorate was called, which completes the commands in advice.
+    pub invocation: Invocation,
     /// The output that follows the next diagnostics.
     last: Vec<u8>,
     err: Box<dyn Write + Send>,
@@ -42,7 +45,7 @@ pub struct Ui {
 
 impl Ui {
     /// Uses the standard streams. Prompts are disabled unless standard input is a terminal.
-    pub fn of_process(no_color: bool) -> Ui {
+    pub fn of_process(no_color: bool, invocation: Invocation) -> Ui {
         let input = || Box::new(BufReader::new(io::stdin())) as Box<dyn BufRead + Send>;
         Ui {
             out: guarded(BufWriter::new(io::stdout()), &io::stdout()),
@@ -52,6 +55,7 @@ impl Ui {
             input: io::stdin().is_terminal().then(input),
             live: || guarded(io::stdout(), &io::stdout()),
             is_live: io::stdout().is_terminal() && can_move_cursor(),
+            invocation,
             stream: None,
             last: Vec::new(),
         }
@@ -64,13 +68,13 @@ impl Ui {
 
     /// Returns a page that writes to standard output.
     pub fn page(&mut self) -> Page<'_> {
-        Page::new(&mut self.out, self.view)
+        Page::new(&mut self.out, self.view).of_run(&self.invocation)
     }
 
     /// Returns a page that reaches standard output after the next diagnostics, so that they cannot
     /// push it off the screen.
     pub fn last_page(&mut self) -> Page<'_> {
-        Page::new(&mut self.last, self.view)
+        Page::new(&mut self.last, self.view).of_run(&self.invocation)
     }
 
     /// Writes a summary to the last page, and shortens the warnings above it.
@@ -93,6 +97,7 @@ impl Ui {
 
     /// Prints diagnostics. Write errors are ignored because they cannot be reported anywhere.
     pub fn report(&mut self, diagnostics: &Diagnostics, sources: &Sources) {
+        let diagnostics = &self.invocation.complete(diagnostics);
         let _ = self.out.flush();
         if let Some(stream) = &self.stream {
             for message in diagnostic::ordered(diagnostics) {
@@ -288,6 +293,7 @@ mod tests {
                 input,
                 live: || Box::new(io::sink()),
                 is_live: false,
+                invocation: Invocation::default(),
                 stream: None,
                 last: Vec::new(),
             }
@@ -313,7 +319,7 @@ mod tests {
         let mut ui = Ui::new(io::sink(), io::sink(), None);
         let refused = ui.approve(&APPLY, true).unwrap_err();
         assert!(!refused.detail.contains("-input"), "not every command has that flag");
-        assert!(refused.help.unwrap().contains("-auto-approve"));
+        assert!(refused.help.unwrap().plain().contains("-auto-approve"));
         let input: Box<dyn BufRead + Send> = Box::new(io::Cursor::new("yes\n"));
         let refused = Ui::new(io::sink(), io::sink(), Some(input)).approve(&APPLY, false);
         assert!(refused.unwrap_err().detail.contains("with -input=false"));

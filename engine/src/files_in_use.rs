@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::event::IgnoreEvents;
 use crate::observe::{join_all, query_host};
@@ -95,9 +96,12 @@ fn refusal(host: &Host, executable: &str, rows: &str) -> Diagnostic {
         "This plan would delete files that {executable} on {host} was started with, and leave it \
          running:{rows}\nNothing was changed."
     );
-    let help = "If another state manages this member, restore that state. Otherwise add it back to \
-                the configuration with an `import` block. To keep it running without Quorate, \
-                remove these files' objects with `quorate state rm`.";
+    let help = help!(
+        "If another state manages this member, restore that state. Otherwise add it back to the \
+         configuration with an `import` block. To keep it running without Quorate, remove these \
+         files' objects with `{}`.",
+        Quorate::StateRm
+    );
     Diagnostic::error("Cannot delete files that are in use", detail)
         .help(help)
         .next(NextStep::RestoreState)

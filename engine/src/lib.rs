@@ -48,6 +48,6 @@ mod verify;
 pub mod world;
 
 pub use quorate_language::{
-    addr, config, config_graph, context, digest, eval, functions, graph, payload, readable, source,
-    suggest, syntax, value,
+    addr, advice, config, config_graph, context, digest, eval, functions, graph, payload, readable,
+    source, suggest, syntax, value,
 };

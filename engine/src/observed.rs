@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
+use crate::advice::help;
 use crate::checks::{ControlPlaneCondition, EarlierData};
 use crate::clock_skew::ClockSkew;
 use crate::diag::Diagnostic;
@@ -144,8 +145,8 @@ impl Observed {
             others.push(&host.name);
             let help = first.help.get_or_insert_default();
             for line in error.help.iter().flat_map(|help| help.lines()) {
-                if !help.lines().any(|existing| existing == line) {
-                    help.push_str(&format!("\n{line}"));
+                if !help.lines().contains(&line) {
+                    *help += help!("\n{}", line);
                 }
             }
         }

@@ -76,7 +76,7 @@ impl Secrets {
 
     /// Replaces each secret in a diagnostic.
     pub fn redact_diagnostic(&self, diagnostic: Diagnostic) -> Diagnostic {
-        let help = diagnostic.help.as_deref().map(|help| self.redact(help));
+        let help = diagnostic.help.map(|help| help.redacted(|text| self.redact(text)));
         Diagnostic { detail: self.redact(&diagnostic.detail), help, ..diagnostic }
     }
 

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, help};
 use crate::diag::Diagnostic;
 use crate::event::IgnoreEvents;
 use crate::footprint::files_of;
@@ -196,8 +197,11 @@ fn refusal(rows: &[String]) -> Option<Diagnostic> {
          through a link or a bind mount:\n{}\nNothing was changed.",
         rows.join("\n")
     );
-    let help = "Leave the files as they are. If an object moves, keep its old path or apply a third \
-                path first. If it is no longer wanted, remove it from the configuration, and from \
-                the state with `quorate state rm`.";
+    let help = help!(
+        "Leave the files as they are. If an object moves, keep its old path or apply a third path \
+         first. If it is no longer wanted, remove it from the configuration, and from the state \
+         with `{}`.",
+        Quorate::StateRm
+    );
     Some(Diagnostic::error("Cannot delete files that are still managed", detail).help(help))
 }

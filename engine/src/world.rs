@@ -15,6 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
+use crate::advice::Help;
 use crate::diag::{Diagnostic, ErrorKind};
 use crate::holder::Holder;
 use crate::value::{Text, Value};
@@ -864,7 +865,7 @@ pub struct WorldError {
     /// The details: host, step, and the last lines of output.
     pub detail: String,
     /// The advice on what to do next.
-    pub help: Option<String>,
+    pub help: Option<Help>,
     /// The effect of the failed step, as far as it is known.
     pub effect: FailureEffect,
     /// Identifies the error to a caller that handles it.

@@ -2,6 +2,7 @@
 //!
 //! The configuration already has the host and the path, so the ID only has to match them.
 
+use quorate_engine::advice::Help;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
@@ -43,7 +44,7 @@ fn mismatch(detail: String, host: &str, path: &str) -> Diagnostic {
 }
 
 /// Returns an import error that is specific to a resource type.
-pub(crate) fn refused(detail: impl Into<String>, help: impl Into<String>) -> Refusal {
+pub(crate) fn refused(detail: impl Into<String>, help: impl Into<Help>) -> Refusal {
     Diagnostic::error("Cannot import this object", detail).help(help).into()
 }
 

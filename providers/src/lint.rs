@@ -1,5 +1,6 @@
 //! Lint findings, and their conversion to diagnostics.
 
+use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::resource::Refusal;
 
@@ -13,7 +14,7 @@ pub struct Finding {
     /// The explanation of the problem.
     pub detail: String,
     /// The suggested fix.
-    pub help: Option<String>,
+    pub help: Option<Help>,
     /// The attribute at fault.
     pub attr: Option<&'static str>,
 }
@@ -27,7 +28,7 @@ impl Finding {
         Self { severity: Severity::Warning, summary, detail, help: None, attr: None }
     }
 
-    pub(crate) fn help(self, help: impl Into<String>) -> Self {
+    pub(crate) fn help(self, help: impl Into<Help>) -> Self {
         Self { help: Some(help.into()), ..self }
     }
 }

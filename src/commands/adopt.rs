@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_providers::etcd::adopt::{RunningCluster, discover};
 
@@ -40,7 +41,7 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
     files.retain(|(path, _)| path != ".gitignore" || !Path::new(path).exists());
     if let Some((path, _)) = files.iter().find(|(path, _)| Path::new(path).exists()) {
         let detail = format!("{path} already exists. No files were written.");
-        let help = "Run \"quorate adopt\" in an empty directory.";
+        let help = help!("Run \"{}\" in an empty directory.", Quorate::Adopt);
         return Err(Diagnostic::error("File already exists", detail).help(help).into());
     }
     for (path, text) in &files {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::state::State;
@@ -12,14 +13,23 @@ use crate::interrupt::runtime;
 use crate::review::plan_counts;
 use crate::session::Session;
 
-const DETAILS: &str = "Nothing was changed. To see the details, remove the names from \
-                       keep_existing_config and run \"quorate plan\".";
+fn details_help() -> Help {
+    help!(
+        "Nothing was changed. To see the details, remove the names from keep_existing_config and \
+         run \"{}\".",
+        Quorate::Plan
+    )
+}
 
 /// Reports what both configurations would change. Fails only if `written` cannot be planned.
 pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), Stop> {
     let first = plan(context, written).inspect_err(|_| {
         let detail = "The files were written, but planning them failed. No host was changed.";
-        let help = "Fix the other errors, then run \"quorate init\" and \"quorate plan\".";
+        let help = help!(
+            "Fix the other errors, then run \"{}\" and \"{}\".",
+            Quorate::Init,
+            Quorate::Plan
+        );
         context.diagnostics.push(Diagnostic::error("Adoption is incomplete", detail).help(help));
     })?;
     context.ui.line(format_args!("Plan: {}.", plan_counts(&first)))?;
@@ -28,7 +38,7 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
     } else {
         let detail = format!("Besides the imports, it would:{}", changes(&first));
         let warning = Diagnostic::warning("The first apply changes hosts", detail);
-        context.diagnostics.push(warning.help("Review them with \"quorate plan\"."));
+        context.diagnostics.push(warning.help(help!("Review them with \"{}\".", Quorate::Plan)));
     }
     let earlier = context.diagnostics.len();
     let second = plan(context, managed);
@@ -48,7 +58,7 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
     };
     if !rows.is_empty() {
         let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
-        context.diagnostics.push(warning.help(DETAILS));
+        context.diagnostics.push(warning.help(details_help()));
     }
     Ok(context.ui.line("")?)
 }

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
@@ -17,7 +19,7 @@ use quorate_engine::state::{LockedState, Status, Stored};
 use tokio::runtime::Runtime;
 
 use super::reporter::Reporter;
-use super::{condition, new_keys, plan_file, resume_hint};
+use super::{condition, new_keys, plan_file};
 use crate::args::WorkArgs;
 use crate::audit;
 use crate::context::{Context, Stop};
@@ -205,9 +207,7 @@ impl Work<'_> {
         let Work { session, command, reporter, .. } = *self;
         let events = reporter.events();
         let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
-        let result = runtime.block_on(reporter.during(0, planning)).inspect_err(|_| {
-            resume_hint::add_options(&mut context.diagnostics, &args.work, &session.inputs.config);
-        })?;
+        let result = runtime.block_on(reporter.during(0, planning))?;
         let plan = &result.planning.plan;
         session.check_recipients(plan, locked, &mut context.diagnostics)?;
         reporter.report_plan(context, plan)?;
@@ -282,6 +282,7 @@ impl Work<'_> {
         locked: &mut LockedState,
         args: &ApplyArgs,
     ) -> Result<Exit, Stop> {
+        let mut remaining = plan.plan().options.clone();
         let keys = new_keys::Keys::of(locked.state());
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
@@ -303,16 +304,9 @@ impl Work<'_> {
         if let Some(change) = recipients {
             has_resealed = change_recipients(context, change, locked, &mut outcome);
         }
-        let config = &self.session.inputs.config;
-        let dir = context.chdir.as_deref();
-        let is_saved = args.file.is_some();
-        // Once the old object is gone, a plain apply resumes the creation of its replacement.
-        let mut work = args.work.clone();
-        let objects = &locked.state().objects;
-        let is_old = |stored: &Stored| stored.status != Status::Creating;
-        work.options.replace.retain(|addr| objects.get(addr).is_some_and(is_old));
-        let resume_command =
-            resume_hint::command(self.command, is_saved, &work, dir, config, Some(&outcome));
+        remaining.replace.retain(|addr| is_left_to_replace(addr, &outcome, locked));
+        context.ui.invocation.resume_with(remaining);
+        let resume_command = context.ui.invocation.text(Quorate::Apply.scope(Scope::SameRun));
         self.reporter.report_outcome(context, self.command, &outcome)?;
         if !args.json {
             if has_resealed {
@@ -418,15 +412,27 @@ impl Work<'_> {
     }
 }
 
+/// Returns true if the next run still needs `-replace` for an object. It must not replace one twice.
+fn is_left_to_replace(addr: &InstanceAddr, outcome: &Outcome, locked: &LockedState) -> bool {
+    // Once the old object is gone, a plain apply resumes the creation of its replacement.
+    let is_old = |stored: &Stored| stored.status != Status::Creating;
+    if !locked.state().objects.get(addr).is_some_and(is_old) {
+        return false;
+    }
+    let failed = outcome.failed.iter().map(|(addr, _)| addr);
+    let skipped = outcome.skipped.iter().map(|(addr, _)| addr);
+    failed.chain(skipped).chain(&outcome.in_flight).any(|left| left == addr)
+}
+
 /// Names the findings that fail a command although it has made all of its changes.
-fn remaining_problems(diagnostics: &Diagnostics) -> Option<String> {
+fn remaining_problems(diagnostics: &Diagnostics) -> Option<Help> {
     let problems = diagnostics.iter().filter(|diagnostic| diagnostic.fault == Fault::External);
     let titles: BTreeSet<&str> = problems.map(|diagnostic| diagnostic.summary).collect();
     if titles.is_empty() {
         return None;
     }
     let titles: Vec<&str> = titles.into_iter().collect();
-    Some(format!("Not solved by this apply (see above): {}.", titles.join("; ")))
+    Some(help!("Not solved by this apply (see above): {}.", titles.join("; ")))
 }
 
 /// Makes the plan's change of recipients, and returns true if it is made. A failed step does not

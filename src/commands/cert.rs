@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, Subcommand};
-use quorate_engine::addr::shell_quoted;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{Entry, IssuedCertificate, Issuer, LockedState, RemovedCa, State};
@@ -128,9 +128,12 @@ fn find_removed_ca<'s>(state: &'s State, wanted: &str) -> Result<&'s RemovedCa, 
         [] => {}
         _ => {
             let detail = format!("Several clusters have removed a CA named {wanted}.");
-            let mut help = "Nothing was changed. Name one by its address:".to_owned();
+            let mut help = help!("Nothing was changed. Name one by its address:");
             for ca in kept {
-                help.push_str(&format!("\n  quorate cert forget {}", shell_quoted(&ca.address)));
+                help += help!(
+                    "\n  {}",
+                    Quorate::CertForget.with(Argument::Address(ca.address.to_string()))
+                );
             }
             return Err(Diagnostic::error("Ambiguous CA name", detail).help(help));
         }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::Stop;
 use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
@@ -32,13 +33,15 @@ const TIMEOUT: Duration = Duration::from_secs(6);
 pub const SECOND_QUERY_AFTER: Duration = Duration::from_secs(5);
 
 /// The advice about a cluster that is not known to be healthy.
-pub const CHECK: &str = "For details, run: quorate status";
+pub fn check_help() -> Help {
+    help!("For details, run: {}", Quorate::Status)
+}
 
 /// The condition of the clusters that a command has changed.
 #[derive(Default)]
 pub struct Condition {
     /// The lines to show.
-    pub lines: Vec<String>,
+    pub lines: Vec<Help>,
     /// Why the members are not known to be healthy, as [`health_problem`] describes it.
     pub problem: Option<String>,
 }
@@ -86,7 +89,7 @@ async fn query_nodes(
     state: &State,
     changed: &BTreeSet<Host>,
     interrupts: &Interrupts,
-) -> Vec<String> {
+) -> Vec<Help> {
     let mut clusters = Kubernetes::all(state, &registry());
     clusters.retain(|cluster| cluster.nodes.iter().any(|node| changed.contains(&node.host)));
     let mut stop = interrupts.stop.clone();
@@ -98,10 +101,10 @@ async fn query_nodes(
 }
 
 /// Describes Kubernetes clusters whose nodes have been queried.
-pub fn of_kubernetes(clusters: &[Kubernetes]) -> Vec<String> {
+pub fn of_kubernetes(clusters: &[Kubernetes]) -> Vec<Help> {
     let conditions: Vec<_> = clusters.iter().map(Kubernetes::condition).collect();
     let lines = kubernetes::lines(&conditions).into_iter();
-    lines.map(|line| format!("Kubernetes: {}.", clean(&line))).collect()
+    lines.map(|line| format!("Kubernetes: {}.", clean(&line)).into()).collect()
 }
 
 /// Contacts no host that has not changed.
@@ -143,21 +146,22 @@ async fn query_members(
     }
     // Members on other hosts may respond although these do not.
     if lines.is_empty() {
-        lines.push(format!("The cluster's condition is unknown. {CHECK}"));
+        lines.push(help!("The cluster's condition is unknown. {}", check_help()));
     }
     Condition { lines, problem }
 }
 
-fn advice(cluster: &ClusterStatus, has_all_members: bool) -> Option<String> {
+fn advice(cluster: &ClusterStatus, has_all_members: bool) -> Option<Help> {
     if cluster.members.iter().any(|member| !member.is_healthy || !member.alarms.is_empty()) {
-        return Some(CHECK.to_owned());
+        return Some(check_help());
     }
-    let grow = "To tolerate a failure, list at least three `members`, and run: quorate apply";
-    if has_all_members && cluster.voters() < 3 { Some(grow.to_owned()) } else { None }
+    let grow =
+        help!("To tolerate a failure, list at least three `members`, and run: {}", Quorate::Apply);
+    if has_all_members && cluster.voters() < 3 { Some(grow) } else { None }
 }
 
 /// Describes the CA rotations that are in progress.
-pub fn rotations(state: &State) -> Vec<String> {
+pub fn rotations(state: &State) -> Vec<Help> {
     let registry = registry();
     let certificates = state.values_of("pki_certificate", &registry);
     let certificates: Vec<_> = certificates.iter().collect();
@@ -172,18 +176,18 @@ pub fn rotations(state: &State) -> Vec<String> {
         if by_member.iter().all(|rotations| rotations == first) {
             lines.extend(first.iter().cloned());
         } else {
-            lines.push("CA rotation: a step is unfinished. Run `quorate apply`.".to_owned());
+            lines.push(help!("CA rotation: a step is unfinished. Run `{}`.", Quorate::Apply));
         }
     }
     lines
 }
 
 /// Writes the lines as one paragraph, if there are any.
-pub fn write(page: &mut Page<'_>, lines: &[String]) -> io::Result<()> {
+pub fn write(page: &mut Page<'_>, lines: &[Help]) -> io::Result<()> {
     if !lines.is_empty() {
         page.gap()?;
     }
-    lines.iter().try_for_each(|line| page.prose(line))
+    lines.iter().try_for_each(|line| page.advise(line.clone()))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The command `quorate defrag`.
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Stop::Finish};
 use quorate_engine::world::{Host, Step};
 use quorate_providers::etcd::defrag;
@@ -8,7 +9,7 @@ use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, cluster
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_providers::transport::Hosts;
 
-use super::condition::{CHECK, SECOND_QUERY_AFTER, health_problem};
+use super::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
 use super::maintenance::{begin, printer};
 use super::status::member_hosts;
 use crate::args::LockArgs;
@@ -79,9 +80,12 @@ async fn conclude(
         (found, unreachable) = clusters(hosts, vantages.to_vec()).await;
     }
     print_status(context, &found)?;
-    found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
+    found.iter().try_for_each(|cluster| context.ui.last_page().advise(condition(cluster)))?;
     let Some(problem) = health_problem(&found, &unreachable) else { return Ok(Exit::Success) };
-    context.ui.last_page().prose(&format!("The defragmentation is done. {problem} {CHECK}"))?;
+    context
+        .ui
+        .last_page()
+        .advise(help!("The defragmentation is done. {problem} {}", check_help()))?;
     Ok(Exit::World)
 }
 
@@ -107,7 +111,7 @@ async fn plan(
         steps.extend(defrag::steps(hosts, vantages, cluster, threshold).await?);
     }
     if steps.is_empty() {
-        found.iter().try_for_each(|cluster| context.ui.last_page().prose(&condition(cluster)))?;
+        found.iter().try_for_each(|cluster| context.ui.last_page().advise(condition(cluster)))?;
         return Ok(steps);
     }
     let downtime = if found.iter().all(|cluster| cluster.fault_tolerance() > Some(0)) {
@@ -131,9 +135,13 @@ async fn plan(
 
 fn failed(halt: Halt) -> Stop {
     let Halt::World(error) = halt else { return halt.into() };
-    let help = "The remaining steps were not started, and no data was lost. Check the members with \
-                `quorate status`. If a database is still at its quota, raise the quota with \
-                `extra_args = { quota-backend-bytes = \"8589934592\" }` and run `quorate apply`. \
-                Then run `quorate defrag` again.";
+    let help = help!(
+        "The remaining steps were not started, and no data was lost. Check the members with `{}`. \
+         If a database is still at its quota, raise the quota with `extra_args = {{ \
+         quota-backend-bytes = \"8589934592\" }}` and run `{}`. Then run `{}` again.",
+        Quorate::Status,
+        Quorate::Apply,
+        Quorate::Defrag
+    );
     error.diagnostic().help(help).into()
 }

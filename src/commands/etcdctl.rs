@@ -7,6 +7,7 @@ use std::io::{self, PipeReader, Write as _};
 use std::process::Stdio;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::world::{Look as _, Query};
@@ -97,8 +98,12 @@ fn snapshot_file(EtcdctlArgs { target, member, args }: &EtcdctlArgs) -> Result<O
         _ => {
             let detail = "etcdctl runs on a member's host, where it cannot use your files. The \
                           only supported form is `snapshot save FILE`, without flags.";
-            let help =
-                "Use `quorate snapshot save`, `quorate snapshot verify` or `quorate restore`.";
+            let help = help!(
+                "Use `{}`, `{}` or `{}`.",
+                Quorate::SnapshotSave,
+                Quorate::SnapshotVerify,
+                Quorate::Restore
+            );
             Err(Diagnostic::error("Unsupported snapshot command", detail).help(help).into())
         }
     }
@@ -119,7 +124,7 @@ async fn first_reachable<'c>(
     }
     let detail = "The cluster in the state has no member with that name.";
     Err(Diagnostic::error("Unknown member", detail)
-        .help("Run `quorate status` to list them.")
+        .help(help!("Run `{}` to list them.", Quorate::Status))
         .into())
 }
 

@@ -1,6 +1,7 @@
 //! The command `quorate explain`.
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::suggest::did_you_mean;
 
@@ -30,7 +31,9 @@ pub fn run(context: &mut Context, args: &ExplainArgs) -> Result<Exit, Stop> {
         let names: Vec<String> = entries.into_iter().map(|entry| entry.name).collect();
         let detail = format!("There is no type or module {name:?}.");
         let help = did_you_mean(name, &names);
-        let help = help.unwrap_or_else(|| "Run \"quorate explain\" to list them.".to_owned());
+        let help = help
+            .map(Help::from)
+            .unwrap_or_else(|| help!("Run \"{}\" to list them.", Quorate::Explain));
         return Err(Diagnostic::error("Unknown type", detail).help(help).into());
     };
     context.ui.line(entry.to_string().trim_end())?;

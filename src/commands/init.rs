@@ -4,6 +4,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
@@ -59,8 +60,11 @@ pub fn must_be_empty() -> Result<(), Diagnostic> {
         return Ok(());
     }
     let detail = "This directory already contains a configuration, so Quorate cannot generate one.";
-    let help = "Add the members to the configuration and run \"quorate init\" without arguments, \
-                or start in an empty directory.";
+    let help = help!(
+        "Add the members to the configuration and run \"{}\" without arguments, or start in an \
+         empty directory.",
+        Quorate::Init
+    );
     Err(Diagnostic::error("Configuration already exists", detail).help(help))
 }
 
@@ -139,9 +143,12 @@ fn warn_of_existing_secrets(context: &mut Context) {
     }
     let detail = "The state contains secrets that were encrypted for other identities. The new \
                   identity cannot decrypt them.";
-    let help = "If you have one of those identities, replace the new file with it or set \
-                QUORATE_IDENTITY to its path. Otherwise, add your public key to the recipients in \
-                the \"seal\" block, and ask a user with access to run \"quorate apply\".";
+    let help = help!(
+        "If you have one of those identities, replace the new file with it or set QUORATE_IDENTITY \
+         to its path. Otherwise, add your public key to the recipients in the \"seal\" block, and \
+         ask a user with access to run \"{}\".",
+        Quorate::Apply
+    );
     let summary = "State is encrypted for other identities";
     context.diagnostics.push(Diagnostic::warning(summary, detail).help(help));
 }
@@ -170,8 +177,13 @@ fn print_result(context: &mut Context, config: Option<&Config>) -> io::Result<()
             "To get started, create a .hcl configuration file, or generate one from the names and \
              addresses of the members:",
         )?;
-        return page.line("  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8");
+        return page.advise(help!(
+            "  {}",
+            Quorate::Init.with_all(["a=root@10.0.0.6", "b=root@10.0.0.7", "c=root@10.0.0.8"])
+        ));
     }
     page.line(page.paint(Tone::Add, "Quorate has been successfully initialized!"))?;
-    page.line("To see what it would change on the hosts, run: quorate plan")
+    page.line(
+        page.advice(help!("To see what it would change on the hosts, run: {}", Quorate::Plan)),
+    )
 }

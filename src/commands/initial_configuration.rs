@@ -8,6 +8,7 @@ use std::path::Path;
 use std::str::FromStr;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
@@ -126,7 +127,7 @@ pub fn write(
         let has_release = runner == Runner::Systemd && !etcd.etcd_package;
         // These are warnings, because the inputs that they name belong in the file written below.
         let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
-        let help = "Fix these problems before you run `quorate apply`.";
+        let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
         unmet.extend(kubernetes.check(hosts).await.into_iter().map(|error| error.help(help)));
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         Ok((facts, runner))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, DiskFiles, values_of};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Backend, Overwrite};
@@ -145,8 +146,11 @@ fn move_state(
             from.location(),
             to.location()
         );
-        let help = "Run \"quorate init -migrate-state\" to copy the state, or \"quorate init \
-                    -reconfigure\" to use the new backend without copying it.";
+        let help = help!(
+            "Run \"{}\" to copy the state, or \"{}\" to use the new backend without copying it.",
+            Quorate::Init.with("-migrate-state"),
+            Quorate::Init.with("-reconfigure")
+        );
         return Err(Diagnostic::error("Backend configuration changed", detail).help(help).into());
     }
     if !args.force_copy && !context.ui.approve(&MIGRATE, args.input)? {

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::state::{LockedState, State};
 use quorate_providers::kubeadm;
 use serde_json::Value as Json;
@@ -72,12 +73,16 @@ pub fn print_next_steps(
     page.line(format!("  {}", locked.location()))?;
     page.line(format!("  {}", session.identity.location.describe()))?;
     if !keys.cas.is_subset(&before.cas) {
-        page.prose(
-            "To renew the certificates, run \"quorate apply\" at least every three months.",
-        )?;
+        page.advise(help!(
+            "To renew the certificates, run \"{}\" at least every three months.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        ))?;
     }
     if keys.control_planes.keys().any(|addr| !before.control_planes.contains_key(addr)) {
-        page.line("To use kubectl, run: quorate kubernetes kubeconfig ~/.kube/config")?;
+        page.line(page.advice(help!(
+            "To use kubectl, run: {}",
+            Quorate::KubernetesKubeconfig.with("~/.kube/config")
+        )))?;
     }
     Ok(())
 }

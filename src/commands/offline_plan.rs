@@ -13,8 +13,8 @@ use quorate_engine::offline;
 use quorate_engine::plan::PlanOptions;
 
 use super::plan::{PlanArgs, exit_status};
+use super::plan_file;
 use super::reporter::Reporter;
-use super::{plan_file, resume_hint};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::session::{offline_inputs, peek_at, warn_about_plan};
@@ -39,10 +39,7 @@ pub fn run(
     let locked = releases::locked(&context.environment).with_uploads(&state, &inputs.registry);
     inputs.registry.data_source(Arc::new(locked));
 
-    let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)
-        .inspect_err(|_| {
-            resume_hint::add_options(&mut context.diagnostics, &args.work, &inputs.config);
-        })?;
+    let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
     let plan = offline.plan();
     let settings = &inputs.config.settings;
     // The recipients stand for the public keys of the missing identity.

@@ -3,19 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Goal, Plan};
 
 use super::reporter::Reporter;
-use super::{offline_plan, plan_file, resume_hint};
+use super::{offline_plan, plan_file};
 use crate::args::WorkArgs;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::{Access, Session};
-use crate::text::clean;
 use crate::view::notice::notices;
-use crate::view::progress::Command;
 
 /// Arguments of `plan`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -60,9 +59,6 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         let planning = reporter.during(0, planning).await;
         session.hosts.close().await;
         planning
-    });
-    let made = made.inspect_err(|_| {
-        resume_hint::add_options(&mut context.diagnostics, &args.work, &session.inputs.config);
     })?;
     let plan = &made.planning.plan;
     session.check_recipients(plan, &locked, &mut context.diagnostics)?;
@@ -79,14 +75,8 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
             print_saved_note(context, path, plan.is_no_op())?;
         }
     } else if !args.json && !plan.is_no_op() {
-        let config = &session.inputs.config;
-        let dir = context.chdir.as_deref();
-        let command = if args.destroy { Command::Destroy } else { Command::Apply };
-        let next = resume_hint::command(command, false, &args.work, dir, config, None);
-        context
-            .ui
-            .last_page()
-            .line_after_gap(format!("To plan again and apply, run: {}", clean(&next)))?;
+        let next = context.ui.invocation.text(Quorate::Apply.scope(Scope::SameRun));
+        context.ui.last_page().line_after_gap(format!("To plan again and apply, run: {next}"))?;
     }
     Ok(exit_status(args, plan))
 }
@@ -104,7 +94,8 @@ fn print_saved_note(context: &mut Context, path: &Path, quiet: bool) -> Result<(
         page.line_after_gap(
             "To perform exactly these actions, run the following command to apply:",
         )?;
-        page.line(format!("    quorate apply \"{}\"", path.display()))?;
+        let apply = Quorate::Apply.with(Argument::SavedPlan(path.display().to_string()));
+        page.advise(help!("    {}", apply))?;
     }
     Ok(())
 }

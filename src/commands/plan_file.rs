@@ -5,6 +5,7 @@ use std::fs;
 use std::io;
 use std::path::Path;
 
+use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::config::{FileSnapshot, has_configuration};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
@@ -114,8 +115,11 @@ pub fn refuse_flags(work: &WorkArgs, command: Command) -> Result<(), Diagnostic>
         Command::Destroy => (
             "Plan file not expected",
             "\"quorate destroy\" creates its own plan and does not accept a saved one.",
-            "Save the plan with \"quorate plan -destroy -out=FILE\" and run \"quorate apply \
-             FILE\".",
+            help!(
+                "Save the plan with \"{}\" and run \"{}\".",
+                Quorate::Plan.with_all(["-destroy", "-out=FILE"]),
+                Quorate::Apply.with(Argument::SavedPlan("FILE".into()))
+            ),
         ),
         Command::Apply if work.options != PlanOptionArgs::default() => (
             "Planning options with a saved plan",
@@ -144,8 +148,10 @@ pub fn unusable(path: &Path, reason: &PlanFileError) -> Diagnostic {
         return Diagnostic::error("Cannot apply an offline plan", detail + " Nothing was changed.")
             .help("Create a plan without -offline, and review that one.");
     }
-    Diagnostic::error("Invalid plan file", detail)
-        .help("Create a new plan with \"quorate plan -out=FILE\".")
+    Diagnostic::error("Invalid plan file", detail).help(help!(
+        "Create a new plan with \"{}\".",
+        Quorate::Plan.with("-out=FILE").scope(Scope::SameRun)
+    ))
 }
 
 /// A saved plan, loaded so that it can be recomputed and applied.
@@ -185,6 +191,7 @@ pub fn reopen<'p>(
         let summary = "Can't set variables when applying a saved plan";
         return Err(Diagnostic::error(summary, detail).help(help).into());
     }
+    context.ui.invocation.resume_with(materials.options.clone());
     let session = Session::reopen(context, &materials)?;
     Ok(Replay { path, plan, materials, session, sha256 })
 }

@@ -68,7 +68,7 @@ impl Reporter {
         }
         let summary = self.report_reviewed(context, plan);
         if let Reporter::Text(_) = self {
-            context.ui.summarize(&summary.fields())?;
+            context.ui.summarize(&summary.fields(&context.ui.invocation))?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueHint};
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observed::Observed;
@@ -29,7 +30,7 @@ use quorate_providers::transport::local::local_file;
 use super::apply::{Work, finish};
 use super::reporter::Reporter;
 use super::snapshot::catalog::{self, Catalog, Fetched};
-use super::{condition, new_keys, resume_hint};
+use super::{condition, new_keys};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::audit;
 use crate::backend::WORKING_DIR;
@@ -38,7 +39,7 @@ use crate::downloads;
 use crate::exit::Exit;
 use crate::interrupt::runtime;
 use crate::session::{PlanResult, Session};
-use crate::text::{shell_word, stamp};
+use crate::text::stamp;
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::{Command, write_next_command};
@@ -202,9 +203,10 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         let page = &mut context.ui.last_page();
         condition::write(page, &condition)?;
         if args.etcd_only && cluster.has_control_plane() {
-            page.prose(
-                "The control plane was left as it is. `quorate apply` brings it up to date.",
-            )?;
+            page.advise(help!(
+                "The control plane was left as it is. `{}` brings it up to date.",
+                Quorate::Apply.scope(Scope::AsWritten)
+            ))?;
         }
         if let Some(outcome) = joined {
             write_next_command(page, outcome, &next)?;
@@ -319,10 +321,11 @@ impl Operator for Terminal<'_> {
         self.is_restored = true;
         let mut page = self.context.ui.page();
         page.gap()?;
-        page.prose(&format!(
-            "Restore complete! {} serves as cluster {}. Any other members join it now. If that is \
-             interrupted, run `quorate apply`.",
-            self.cluster.name, cluster_id
+        let name = &self.cluster.name;
+        page.advise(help!(
+"Restore complete! {name} serves as cluster {cluster_id}. Any other members join it now. If that is \
+             interrupted, run `{}`.",
+            Quorate::Apply
         ))?;
         page.gap()?;
         Ok(page.flush()?)
@@ -376,15 +379,8 @@ impl Terminal<'_> {
     /// Returns the command that continues this run. It never includes the snapshot, because
     /// repeating a finished restore would discard all writes made since.
     fn next_command(&self) -> String {
-        let work = self.args.work();
-        let config = &self.work.session.inputs.config;
-        let dir = self.context.chdir.as_deref();
-        let command = |command| resume_hint::command(command, false, &work, dir, config, None);
-        match &*self.args.powered_off.join(",") {
-            _ if self.is_restored => command(Command::Apply),
-            "" => command(Command::Restore),
-            names => format!("{} -powered-off={}", command(Command::Restore), shell_word(names)),
-        }
+        let subcommand = if self.is_restored { Quorate::Apply } else { Quorate::Restore };
+        self.context.ui.invocation.text(subcommand.scope(Scope::SameRun))
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::saved::{self, PlanFileError, Viewable};
 use quorate_engine::state::{FileStore, State};
@@ -100,7 +101,7 @@ fn no_plan(path: &Path) -> Diagnostic {
         "{} is a state file. Only a saved plan can be shown as HTML or Markdown.",
         path.display()
     );
-    let help = "Save a plan with \"quorate plan -out=FILE\".";
+    let help = help!("Save a plan with \"{}\".", Quorate::Plan.with("-out=FILE"));
     Diagnostic::error("Not a saved plan", detail).help(help)
 }
 
@@ -125,7 +126,7 @@ fn print_plan(context: &mut Context, saved: &Viewable, args: &ShowArgs) -> Resul
             page.gap()?;
             page.prose(&format!("Warning: {}", notice.sentence()))?;
         }
-        context.ui.summarize(&summary.fields())?;
+        context.ui.summarize(&summary.fields(&context.ui.invocation))?;
     }
     Ok(Exit::Success)
 }

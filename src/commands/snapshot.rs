@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Subcommand, ValueHint};
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
@@ -107,9 +108,9 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     };
     let now = stamp(now());
     let file = file.map_or_else(|| PathBuf::from(format!("etcd-{now}.db")), Path::to_owned);
-    let status = if host.is_some() { "quorate status HOST" } else { "quorate status" };
+
     let saved = with_hosts(None, async |hosts, interrupts| {
-        let source = healthy_source(context, hosts, vantages, status).await?;
+        let source = healthy_source(context, hosts, vantages).await?;
         audit::log_on_host(hosts, &source.host, &context.environment.who(), OPERATION).await;
         // Dropping the future removes the partial file.
         interrupts.begin_changes();
@@ -124,23 +125,21 @@ pub fn save(context: &mut Context, file: Option<&Path>, host: Option<&str>) -> R
     Ok(Exit::Success)
 }
 
-/// Picks the member of the only cluster on these hosts that a snapshot is taken from. `status` is
-/// the command that an error advises.
+/// Picks the member of the only cluster on these hosts that a snapshot is taken from.
 async fn healthy_source(
     context: &mut Context,
     hosts: &Hosts,
     vantages: Vec<MemberHost>,
-    status: &str,
 ) -> Result<save::Source, Stop> {
     let vantages = detect_members(hosts, vantages).await;
     let (found, failed) = clusters(hosts, vantages.clone()).await;
     failed.iter().for_each(|error| context.diagnostics.push(error.diagnostic().as_warning()));
     let responding: Vec<_> = found.iter().filter(|cluster| cluster.id.is_some()).collect();
     let [cluster] = responding[..] else {
-        return Err(no_single_cluster(responding.len(), status).into());
+        return Err(no_single_cluster(responding.len()).into());
     };
     let picked = pick_snapshot_source(hosts, &vantages, cluster).await;
-    let (source, warnings) = picked.ok_or_else(|| no_healthy(status))?;
+    let (source, warnings) = picked.ok_or_else(no_healthy)?;
     warnings.into_iter().for_each(|warning| context.diagnostics.push(warning.as_warning()));
     Ok(source)
 }
@@ -172,22 +171,23 @@ fn print_snapshot(context: &mut Context, lead: &str, snapshot: &Snapshot) -> Res
     Ok(())
 }
 
-fn no_single_cluster(found: usize, status: &str) -> Diagnostic {
+fn no_single_cluster(found: usize) -> Diagnostic {
     let detail = match found {
         0 => "No etcd member is reachable.".to_owned(),
         found => format!("The state contains {found} clusters, but a snapshot covers only one."),
     };
-    let help = format!(
-        "Check the members with `{status}`, then select a host: quorate snapshot save \
-         -host=root@10.0.0.6"
+    let help = help!(
+        "Check the members with `{}`, then select a host: {}",
+        Quorate::Status,
+        Quorate::SnapshotSave.with(Argument::Host("root@10.0.0.6".into()))
     );
     Diagnostic::external("Cannot save a snapshot", detail).help(help)
 }
 
-fn no_healthy(status: &str) -> Diagnostic {
+fn no_healthy() -> Diagnostic {
     let detail = "No member of the cluster is healthy.";
     Diagnostic::external("Cannot save a snapshot", detail)
-        .help(format!("Run `{status}` for details."))
+        .help(help!("Run `{}` for details.", Quorate::Status))
 }
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
@@ -200,8 +200,10 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         .retain(|cluster| SnapshotLocation::of(cluster).is_some() || Bucket::of(cluster).is_some());
     if clusters.is_empty() {
         let detail = "No cluster in the state has scheduled snapshots.";
-        let help =
-            "Set `snapshots` in the cluster's module, or save one now: quorate snapshot save";
+        let help = help!(
+            "Set `snapshots` in the cluster's module, or save one now: {}",
+            Quorate::SnapshotSave
+        );
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {
@@ -324,9 +326,11 @@ fn check_keys_decrypt(state: &State, identity: &dyn Env) -> Result<(), Diagnosti
             "A rebuild needs the key material of {addr}, which you cannot decrypt. {}",
             error.detail
         );
-        let help = "Set QUORATE_IDENTITY to an identity that the state is encrypted for. To use \
-                    yours, add it to the \"seal\" block, and have a current recipient run \
-                    `quorate apply`.";
+        let help = help!(
+            "Set QUORATE_IDENTITY to an identity that the state is encrypted for. To use yours, \
+             add it to the \"seal\" block, and have a current recipient run `{}`.",
+            Quorate::Apply
+        );
         return Err(Diagnostic::error("Cannot decrypt the keys in the state", detail).help(help));
     }
     Ok(())
@@ -410,7 +414,8 @@ fn no_host(wanted: Option<&str>) -> Diagnostic {
         Some(host) => format!("The state contains no etcd member on a host named {host}."),
         None => "The state contains no etcd member whose host could load the snapshot.".to_owned(),
     };
-    let help = "The snapshot file itself is intact. Run `quorate status` to list the members.";
+    let help =
+        help!("The snapshot file itself is intact. Run `{}` to list the members.", Quorate::Status);
     Diagnostic::error("No host to start etcd on", detail).help(help)
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Overwrite, State, StoreError, Stored, parse, render, stored_text};
 use quorate_engine::value::{Text, Type, Value};
@@ -187,7 +188,7 @@ fn show(context: &mut Context, address: &str, json: bool) -> Result<Exit, Stop> 
     let addr: InstanceAddr = address.parse().map_err(|error| {
         let detail = format!("{error}.");
         let diagnostic = Diagnostic::error("Invalid address", detail);
-        diagnostic.help("Run \"quorate state list\" to see all addresses.")
+        diagnostic.help(help!("Run \"{}\" to see all addresses.", Quorate::StateList))
     })?;
     let state = peek(context)?;
     let objects = all_objects(&state);

@@ -1,7 +1,8 @@
 //! Commands that modify only the state: `state mv` and `state rm`.
 
 use clap::Args as ClapArgs;
-use quorate_engine::addr::{InstanceAddr, shell_quoted};
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::state::{Entry, LockedState, State, StoreError};
@@ -91,9 +92,9 @@ fn moves(state: &State, args: &MoveArgs) -> Result<Vec<(InstanceAddr, InstanceAd
                 "Cannot move {from} to {to}: there is already an object at that address in the \
                  state."
             );
-            let help = format!(
-                "To remove the existing object first, run: quorate state rm {}",
-                shell_quoted(to)
+            let help = help!(
+                "To remove the existing object first, run: {}",
+                Quorate::StateRm.with(Argument::Address(to.to_string()))
             );
             return Err(Diagnostic::error("Invalid target address", detail).help(help));
         }
@@ -165,17 +166,18 @@ fn dropped_keys(
     }
     let mut detail = "The state may have the only copy of:".to_owned();
     let mut help = if is_dry_run {
-        "To keep a copy, run this first:".to_owned()
+        help!("To keep a copy, run this first:")
     } else {
-        format!(
+        help!(
             "The previous state stays in {} only until the next change. To keep a copy of the \
-             keys, put it back now with `quorate state push -force FILE`, and run:",
-            locked.backup().display()
+             keys, put it back now with `{}`, and run:",
+            locked.backup().display(),
+            Quorate::StatePush.with_all(["-force", "FILE"])
         )
     };
     for keys in dropped {
         detail.push_str(&format!("\n  - {}", keys.description));
-        help.push_str(&format!("\n  {}", keys.export_command));
+        help += help!("\n  {}", keys.export_command.clone());
     }
     Some(Diagnostic::warning("Keys leave the state", detail).help(help))
 }

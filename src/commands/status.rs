@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, Severity};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -21,6 +22,7 @@ use crate::args::duration;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
+use crate::invocation::Invocation;
 use crate::review::cluster_name;
 use crate::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::text::rfc3339;
@@ -107,7 +109,10 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             && error.kind == Some(ErrorKind::WrongUser)
         {
             let address = ssh_host(name).address();
-            let help = format!("Pass the user named above:\n  quorate status USER@{address}");
+            let help = help!(
+                "Pass the user named above:\n  {}",
+                Quorate::Status.with(Argument::Host(format!("USER@{address}")))
+            );
             diagnostic = diagnostic.help(help);
         }
         context.diagnostics.error(diagnostic);
@@ -116,8 +121,15 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         context.diagnostics.push(finding.diagnostic.clone());
     }
     if args.json {
-        let mut document =
-            document(&clusters, &kubernetes, &hosts, &findings, &recommendations, now);
+        let mut document = document(
+            &clusters,
+            &kubernetes,
+            &hosts,
+            &findings,
+            &recommendations,
+            now,
+            &context.ui.invocation,
+        );
         if args.host.is_none() {
             document["directory"] = json!(super::plan_file::directory());
         }
@@ -174,9 +186,12 @@ pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
     if hosts.is_empty() {
         let diagnostic =
             Diagnostic::error("No members found", "The state contains no etcd members.");
-        let help = "Run the command in the cluster's directory. If the cluster has none, start \
-                    from a host that runs a member:\n  quorate status root@10.0.0.6\n  quorate \
-                    adopt root@10.0.0.6";
+        let help = help!(
+            "Run the command in the cluster's directory. If the cluster has none, start from a \
+             host that runs a member:\n  {}\n  {}",
+            Quorate::Status.with(Argument::Host("root@10.0.0.6".into())),
+            Quorate::Adopt.with("root@10.0.0.6")
+        );
         return Err(diagnostic.help(help).into());
     }
     Ok(hosts)
@@ -208,7 +223,9 @@ fn document(
     findings: &[Finding],
     recommendations: &[Finding],
     now: i64,
+    invocation: &Invocation,
 ) -> Json {
+    let finding_json = |finding| finding_json(finding, invocation);
     let clusters: Vec<Json> =
         clusters.iter().map(|cluster| cluster_json(cluster, hosts, now)).collect();
     let kubernetes: Vec<Json> =
@@ -225,8 +242,12 @@ fn document(
     })
 }
 
-fn finding_json(Finding { name, member, diagnostic, .. }: &Finding) -> Json {
-    json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": diagnostic.help })
+fn finding_json(
+    Finding { name, member, diagnostic, .. }: &Finding,
+    invocation: &Invocation,
+) -> Json {
+    let help = diagnostic.help.as_ref().map(|help| invocation.help(help));
+    json!({ "name": name, "member": member, "detail": diagnostic.detail, "help": help })
 }
 
 fn cluster_json(cluster: &ClusterStatus, hosts: &[MemberHost], now: i64) -> Json {

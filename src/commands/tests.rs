@@ -14,7 +14,7 @@ fn typed(line: &str) -> Vec<OsString> {
 }
 
 fn parsed(line: &str) -> Args {
-    parse::<Args>(typed(line), &nothing).unwrap_or_else(|error| panic!("{line}: {error}"))
+    parse::<Args>(typed(line), &nothing).unwrap_or_else(|error| panic!("{line}: {error}")).0
 }
 
 fn refused(line: &str) -> String {
@@ -118,13 +118,13 @@ fn typed_arguments_override_environment_arguments() {
         "QUORATE_CLI_ARGS_state_list" => Some("module.a".into()),
         _ => None,
     };
-    let args = parse::<Args>(typed("-C version plan -var d=e"), &environment).unwrap();
+    let (args, _) = parse::<Args>(typed("-C version plan -var d=e"), &environment).unwrap();
     assert!(args.no_color);
     assert_eq!(args.chdir, Some("version".into()));
     let Command::Plan(plan) = args.command else { panic!() };
     assert_eq!(plan.work.variables.given, [var("a=b c"), var("d=e")]);
     assert_eq!(plan.work.parallelism, 2);
-    let args = parse::<Args>(typed("state list"), &environment).unwrap();
+    let (args, _) = parse::<Args>(typed("state list"), &environment).unwrap();
     let Command::State(StateCommand::List { addresses, id: None }) = args.command else { panic!() };
     assert_eq!(addresses, ["module.a"]);
     let broken = |name: &str| (name == "QUORATE_CLI_ARGS").then(|| "'".into());

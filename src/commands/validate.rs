@@ -36,7 +36,7 @@ pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
     if args.json {
         // The diagnostics are part of the JSON, so take them to avoid printing them twice.
         let messages = std::mem::take(&mut context.diagnostics);
-        let shown = validation_json(&messages, &context.sources);
+        let shown = validation_json(&context.ui.invocation.complete(&messages), &context.sources);
         context.ui.line(format_args!("{shown:#}"))?;
         return Ok(Exit::of(&messages));
     }

@@ -1,5 +1,6 @@
 //! Derives the step of a CA rotation from the CAs that a member trusts, and those that issue.
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::PlannedObject;
 use quorate_engine::value::Value;
 use quorate_providers::pki::is_trusted_again;
@@ -106,12 +107,12 @@ fn step(
 
 /// Describes the unfinished rotations of a member's CAs, each with its next step. The newest CA is
 /// taken to be the target. `objects` must include the cluster's certificates.
-pub fn in_progress(member: &Value, objects: &[&Value]) -> Vec<String> {
+pub fn in_progress(member: &Value, objects: &[&Value]) -> Vec<Help> {
     BUNDLES.into_iter().filter_map(|bundle| unfinished(bundle, member, objects)).collect()
 }
 
 /// Describes the rotation of one bundle, or returns `None` unless it has several CAs.
-fn unfinished(bundle: Bundle, member: &Value, objects: &[&Value]) -> Option<String> {
+fn unfinished(bundle: Bundle, member: &Value, objects: &[&Value]) -> Option<Help> {
     let Bundle { attribute, ca, input } = bundle;
     if names(member, attribute)?.len() < 2 {
         return None;
@@ -131,6 +132,6 @@ fn unfinished(bundle: Bundle, member: &Value, objects: &[&Value]) -> Option<Stri
     };
     let clients =
         if is_for_clients { format!("give clients {for_clients}, ") } else { String::new() };
-    let next = format!("{clients}{edit} `{input}`, and run `quorate apply`");
-    Some(format!("{ca} rotation: step {done} of 3 is done. Next, {next}."))
+    let next = help!("{clients}{edit} `{input}`, and run `{}`", Quorate::Apply);
+    Some(help!("{ca} rotation: step {done} of 3 is done. Next, {}.", next))
 }

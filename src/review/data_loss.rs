@@ -88,6 +88,6 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
             new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
         is_similar && new.change.action() == Action::Create
     });
-    let hint = successor.map_or("", |_| " (to rename it instead, first run `quorate state mv`)");
+    let hint = successor.map_or("", |_| help!(" (to rename it instead, first run `{}`)", Quorate::StateMv));
     Some(format!("{}{hint}", keys.description))
 }

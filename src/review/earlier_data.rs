@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
-use quorate_engine::addr::shell_quoted;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::checks::EarlierData;
 use quorate_providers::etcd::backup::snapshot_file::timestamp_in_name;
 
+use crate::invocation::Invocation;
 use crate::text::count;
 
 /// Returns the lines of the summary: what each host has, and how to restore it.
-pub fn lines(hosts: &[EarlierData]) -> Vec<String> {
+pub fn lines(hosts: &[EarlierData], invocation: &Invocation) -> Vec<String> {
     if hosts.is_empty() {
         return Vec::new();
     }
@@ -28,8 +29,8 @@ pub fn lines(hosts: &[EarlierData]) -> Vec<String> {
          Check which snapshot is right, and restore it:"
             .to_owned(),
     );
-    let snapshot = newest_snapshot(hosts).map_or("SNAPSHOT".to_owned(), shell_quoted);
-    lines.push(format!("  quorate restore {snapshot}"));
+    let snapshot = newest_snapshot(hosts).map_or("SNAPSHOT".into(), Argument::Address);
+    lines.push(invocation.text(help!("  {}", Quorate::Restore.with(snapshot))));
     lines
 }
 

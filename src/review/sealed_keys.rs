@@ -1,6 +1,7 @@
 //! The keys that are sealed in an object of the state, and the commands that export them.
 
 use quorate_engine::addr::{InstanceAddr, Key, shell_quoted};
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::plan::{Change, Plan};
 use quorate_engine::value::Value;
 use quorate_providers::kubeadm;
@@ -16,7 +17,12 @@ pub struct SealedKeys {
     /// A phrase for people, such as `the private key of pki_ca.etcd`.
     pub description: String,
     /// The shell command that exports the keys, for as long as the state has them.
-    pub export_command: String,
+    #[serde(serialize_with = "plain")]
+    pub export_command: Help,
+}
+
+fn plain<S: serde::Serializer>(command: &Help, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&command.plain())
 }
 
 impl SealedKeys {
@@ -31,18 +37,19 @@ impl SealedKeys {
         if *addr.block.kind == *kubeadm::CLUSTER {
             return Some(SealedKeys {
                 description: format!("the Kubernetes keys of {address}"),
-                export_command: format!(
-                    "quorate kubernetes export-keys -target={quoted} {name}.keys"
-                ),
+                export_command: Quorate::KubernetesExportKeys
+                    .with(Argument::Target(address.clone()))
+                    .with(format!("{name}.keys"))
+                    .into(),
                 address,
             });
         }
         Some(SealedKeys {
             description: format!("the private key of {address}"),
-            export_command: format!(
-                "(umask 077; quorate state pull | jq -r --arg ca {quoted} \
-                 '.objects[$ca].attributes.{}' | age -d -i ~/.config/quorate/identity.txt > \
-                 {name}.key)",
+            export_command: help!(
+                "(umask 077; {} | jq -r --arg ca {quoted} '.objects[$ca].attributes.{}' | age -d \
+                 -i ~/.config/quorate/identity.txt > {name}.key)",
+                Quorate::StatePull,
                 attr.name
             ),
             address,

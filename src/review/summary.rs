@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::checks::{ControlPlaneCondition, EarlierData};
 use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind, Rollout};
@@ -21,6 +22,7 @@ use super::{
     SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, held_back, kubernetes,
     new_quorate, recipients,
 };
+use crate::invocation::Invocation;
 use crate::text::{count, some_of};
 
 const REMOVAL_NEEDS_QUORUM: &str = "No member can be removed without quorum. If a majority is \
@@ -54,6 +56,10 @@ pub struct Summary {
     is_files_only: bool,
 }
 
+fn plain_lines<S: serde::Serializer>(lines: &[Help], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(lines.iter().map(Help::plain))
+}
+
 fn control_planes_json<S: serde::Serializer>(
     conditions: &[ControlPlaneCondition],
     serializer: S,
@@ -68,7 +74,8 @@ struct ClusterSummary {
     /// True on directory hosts, where there is no downtime to speak of.
     #[serde(skip)]
     is_files_only: bool,
-    in_progress: Vec<String>,
+    #[serde(serialize_with = "plain_lines")]
+    in_progress: Vec<Help>,
     changes: Vec<Change>,
     order: Vec<Turn>,
     downtime: Option<String>,
@@ -112,9 +119,9 @@ impl Summary {
 
     /// Returns the fields to show, the most important last. There are none if a real plan affects
     /// no cluster or recipient, deletes no data, reaches all hosts and excludes nothing.
-    pub fn fields(&self) -> Vec<Field> {
+    pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
         let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
-        fields.extend(self.clusters.iter().flat_map(ClusterSummary::fields));
+        fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
         let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
         let mut losses: Vec<String> = deleted.collect();
         for keys in &self.forgotten_keys {
@@ -122,10 +129,10 @@ impl Summary {
                 "The state loses {}. Unless you have a copy, run this before you apply:",
                 keys.description
             ));
-            losses.push(format!("  {}", keys.export_command));
+            losses.push(format!("  {}", invocation.text(keys.export_command.clone())));
         }
         let old_data: Vec<String> = (self.clusters.iter())
-            .flat_map(|cluster| earlier_data::lines(&cluster.earlier_data))
+            .flat_map(|cluster| earlier_data::lines(&cluster.earlier_data, invocation))
             .collect();
         let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty());
         if has_changes || !self.other_changes.is_empty() {
@@ -145,7 +152,7 @@ impl Summary {
         fields.extend([
             ("Held back", self.held_back.clone()),
             ("Recipients", recipients::lines(&self.recipients)),
-            ("Locked out", locked_out_lines(&self.locked_out)),
+            ("Locked out", locked_out_lines(&self.locked_out, invocation)),
             ("Set aside", self.set_aside.clone()),
             ("Old data", old_data),
             ("Data loss", losses),
@@ -222,7 +229,7 @@ impl ClusterSummary {
         })
     }
 
-    fn fields(&self) -> [Field; 5] {
+    fn fields(&self, invocation: &Invocation) -> [Field; 5] {
         let mut downtime = Vec::new();
         if !self.changes.is_empty() && !self.is_files_only {
             let line = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
@@ -230,7 +237,10 @@ impl ClusterSummary {
         }
         [
             ("Cluster", vec![format!("{}: {}", self.name, self.condition)]),
-            ("Unfinished", self.in_progress.clone()),
+            (
+                "Unfinished",
+                self.in_progress.iter().map(|line| invocation.text(line.clone())).collect(),
+            ),
             ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
             ("Order", rollout::rows(&self.order)),
             ("Downtime", downtime),
@@ -286,13 +296,13 @@ fn name_if_left_on_lost_host(member: &PlannedObject) -> Option<&str> {
 }
 
 /// Names every client that loses access, however many there are.
-fn locked_out_lines(clients: &[String]) -> Vec<String> {
+fn locked_out_lines(clients: &[String], invocation: &Invocation) -> Vec<String> {
     if clients.is_empty() {
         return Vec::new();
     }
     vec![
         format!("Clients without a certificate from the new CA: {}", clients.join(", ")),
-        "Give each one a new certificate with `quorate cert issue`".to_owned(),
+        invocation.text(help!("Give each one a new certificate with `{}`", Quorate::CertIssue)),
     ]
 }
 
@@ -308,7 +318,7 @@ fn changes_module(plan: &Plan, rollout: &Rollout, module: &ModuleInstance) -> bo
 }
 
 /// Describes the CA rotations that have begun, as the first member that stays records them.
-fn unfinished_rotations(members: &[&PlannedObject], objects: &[&PlannedObject]) -> Vec<String> {
+fn unfinished_rotations(members: &[&PlannedObject], objects: &[&PlannedObject]) -> Vec<Help> {
     let mut staying = members.iter().filter(|member| member.change.after().is_some());
     let Some(member) = staying.find_map(|member| member.change.before()) else { return Vec::new() };
     let existing: Vec<&Value> =

@@ -10,6 +10,7 @@ use std::collections::{HashMap, HashSet};
 use std::io::{self, Write};
 
 use anstyle::Style;
+use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
 use quorate_engine::source::Sources;
 use unicode_width::UnicodeWidthStr as _;
@@ -113,7 +114,7 @@ fn render_group(
     frame.place(group, sources)?;
     frame.paragraph(&details)?;
     if let Some(help) = &diagnostic.help {
-        frame.paragraph(help)?;
+        frame.paragraph(&help.plain())?;
     }
     frame.corner("╵")
 }
@@ -141,8 +142,8 @@ impl MessageFrame<'_> {
         let place = span.map_or_else(objects, |span| sources.location(span));
         let place = if place.is_empty() { place } else { format!(" ({place})") };
         let gap = if details.contains('\n') { '\n' } else { ' ' };
-        let text =
-            format!("Warning: {summary}{place}. {details}{gap}{}", help.as_deref().unwrap_or(""));
+        let help = help.as_ref().map(Help::plain).unwrap_or_default();
+        let text = format!("Warning: {summary}{place}. {details}{gap}{help}");
         let width = self.page.options.width.saturating_sub(EDGE);
         wrap(without_codes(&text).trim_end(), width).iter().try_for_each(|line| self.line(line))
     }

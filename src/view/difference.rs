@@ -5,10 +5,13 @@ use std::io;
 use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
 use quorate_providers::etcd::contents::difference::{Change, ChangedKey, Counts, Difference};
 
+use quorate_engine::advice::{Quorate, help};
+
 use super::page::{Page, Tone};
 use super::usage::{describe, group_name};
+use crate::invocation::Invocation;
 use crate::review::Field;
-use crate::text::{shell_word, some_of};
+use crate::text::some_of;
 
 /// Writes every key that differs, under the name of its group. Keys are whole, for `grep`.
 pub fn write_keys(page: &mut Page<'_>, difference: &Difference) -> io::Result<()> {
@@ -28,7 +31,12 @@ pub fn write_keys(page: &mut Page<'_>, difference: &Difference) -> io::Result<()
 }
 
 /// Returns the totals, and the namespaces that were deleted.
-pub fn summary(from: &OpenSnapshot, to: &OpenSnapshot, difference: &Difference) -> Vec<Field> {
+pub fn summary(
+    from: &OpenSnapshot,
+    to: &OpenSnapshot,
+    difference: &Difference,
+    invocation: &Invocation,
+) -> Vec<Field> {
     let mut fields = vec![("From", vec![describe(from)]), ("To", vec![describe(to)])];
     if difference.folded != Counts::default() {
         let folded = format!("Events and leases: {}", in_words(difference.folded));
@@ -37,12 +45,12 @@ pub fn summary(from: &OpenSnapshot, to: &OpenSnapshot, difference: &Difference) 
     fields.push(("Keys", vec![in_words(difference.counts())]));
     if let Some(first) = difference.deleted_namespaces.first() {
         let names = some_of(&difference.deleted_namespaces);
-        let export = format!(
-            "  quorate snapshot export {} -namespace={}",
-            shell_word(&from.name),
-            shell_word(first)
+        let export = help!(
+            "  {}",
+            Quorate::SnapshotExport.with(from.name.to_string()).with(format!("-namespace={first}"))
         );
-        let lines = vec![format!("Deleted: {names}. To recover {first}, run:"), export];
+        let lines =
+            vec![format!("Deleted: {names}. To recover {first}, run:"), invocation.text(export)];
         fields.push(("Namespaces", lines));
     }
     fields

@@ -10,6 +10,7 @@ use quorate_engine::plan::{Action, Plan, Summary};
 use quorate_engine::world::Step;
 
 use super::notice::{Notice, Origin};
+use crate::invocation::Invocation;
 use crate::review::{
     Detail, Kind, Mark, Object, Place, Row, Section, counts, drift, no_changes_sentence, outputs,
     sections, step_line, title,
@@ -78,7 +79,7 @@ fn write_head(
 
 fn write_summary(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "<dl class=\"summary\">")?;
-    for (label, lines) in crate::review::Summary::of(plan, []).fields() {
+    for (label, lines) in crate::review::Summary::of(plan, []).fields(&Invocation::default()) {
         write!(out, "<dt>{label}</dt>")?;
         lines.iter().try_for_each(|line| writeln!(out, "<dd>{}</dd>", escape(line)))?;
     }

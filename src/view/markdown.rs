@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use quorate_engine::plan::Plan;
 
 use super::notice::{Notice, Origin};
+use crate::invocation::Invocation;
 use crate::review::{
     Detail, Kind, Mark, Piece, Row, Summary, drift, no_changes_sentence, outputs, pieces,
     plan_counts,
@@ -48,7 +49,7 @@ fn head(plan: &Plan, origin: &Origin, notices: &[Notice], budget: usize) -> Stri
         format!("### Quorate plan: {}\n", plan_counts(plan))
     };
     let _ = write!(head, "\n{}\n", escape(&origin.to_string()));
-    let fields = Summary::of(plan, []).fields();
+    let fields = Summary::of(plan, []).fields(&Invocation::default());
     if !fields.is_empty() {
         head.push_str("\n| Summary | |\n|---|---|\n");
     }

@@ -6,6 +6,9 @@ use std::io::{self, Write};
 use anstyle::{AnsiColor, Style};
 use unicode_width::UnicodeWidthStr as _;
 
+use quorate_engine::advice::Help;
+
+use crate::invocation::Invocation;
 use crate::review::{Detail, Kind, Mark, Row};
 use crate::text::wrap;
 
@@ -84,12 +87,23 @@ pub struct Page<'a> {
     out: &'a mut dyn Write,
     /// The rendering options.
     pub options: ViewOptions,
+    invocation: Option<&'a Invocation>,
 }
 
 impl<'a> Page<'a> {
     /// Creates a page that writes to `out`.
     pub fn new(out: &'a mut dyn Write, options: ViewOptions) -> Page<'a> {
-        Page { out, options }
+        Page { out, options, invocation: None }
+    }
+
+    /// Makes the advice on this page fit the way that Quorate was called.
+    pub fn of_run(self, invocation: &'a Invocation) -> Page<'a> {
+        Page { invocation: Some(invocation), ..self }
+    }
+
+    /// Returns advice as text for this page.
+    pub fn advice(&self, advice: impl Into<Help>) -> String {
+        self.invocation.unwrap_or(&Invocation::default()).text(advice)
     }
 
     /// Returns the styled text, or the plain text if color is disabled.
@@ -150,6 +164,11 @@ impl<'a> Page<'a> {
             }
         }
         Ok(())
+    }
+
+    /// Writes advice, wrapped at the page width.
+    pub fn advise(&mut self, advice: Help) -> io::Result<()> {
+        self.prose(&self.advice(advice))
     }
 
     /// Writes text, wrapped at the page width.

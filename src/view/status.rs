@@ -2,6 +2,7 @@
 
 use std::io;
 
+use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::quorum::majority;
 use quorate_providers::advice::REPAIR_GUIDE;
 use quorate_providers::etcd::health::diagnosis::age;
@@ -65,7 +66,8 @@ pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> 
         page.line(format!("The latest snapshot in the bucket is {} old.", age(now - last)))?;
     }
     if cluster.has_expired(now) {
-        let guide = if cluster.lacks_state { REPAIR_GUIDE } else { "\"quorate plan\"" };
+        let plan = page.advice(help!("\"{}\"", Quorate::Plan));
+        let guide = if cluster.lacks_state { REPAIR_GUIDE } else { &plan };
         page.prose(&format!("Certificates have expired. {guide} shows how to renew them."))?;
     }
     Ok(())
@@ -84,7 +86,7 @@ pub fn write_not_evaluated(page: &mut Page<'_>, names: &[&str]) -> io::Result<()
 }
 
 /// Returns the last lines of `status`: the condition of each cluster.
-pub fn conditions(clusters: &[ClusterStatus]) -> Vec<String> {
+pub fn conditions(clusters: &[ClusterStatus]) -> Vec<Help> {
     let (known, unknown): (Vec<_>, Vec<_>) =
         clusters.iter().partition(|cluster| cluster.id.is_some());
     if known.is_empty() {
@@ -94,9 +96,9 @@ pub fn conditions(clusters: &[ClusterStatus]) -> Vec<String> {
     let names: Vec<&str> = unlisted.map(|member| &*member.name).collect();
     let mut lines = Vec::new();
     if !names.is_empty() {
-        lines.push(format!(
+        lines.push(help!(
             "Unreachable, and listed by no cluster that responds: {}.",
-            clean(&names.join(", "))
+            clean(&names.join(", ")).into_owned()
         ));
     }
     lines.extend(known.into_iter().map(condition));
@@ -111,7 +113,7 @@ pub fn steps_without_state(
     clusters: &[ClusterStatus],
     destination: &str,
     has_advice: bool,
-) -> Vec<String> {
+) -> Vec<Help> {
     let members = clusters.iter().flat_map(|cluster| &cluster.members);
     let unhealthy: Vec<&MemberStatus> = members.filter(|member| !member.is_healthy).collect();
     if clusters.is_empty() {
@@ -126,18 +128,22 @@ pub fn steps_without_state(
         let was_host_queried = member.location.is_some();
         if !was_host_queried && let Some(address) = member.address() {
             let name = clean(member.label());
-            lines.push(format!("To check {name}, run: quorate status {login}{address}"));
+            lines.push(help!(
+                "To check {name}, run: {}",
+                Quorate::Status.with(Argument::Host(format!("{login}{address}")))
+            ));
         }
     }
     if clusters.iter().all(|cluster| cluster.id.is_none()) {
         lines.push("Only this host was queried. Members on other hosts may respond.".to_owned());
     }
-    lines.push(
-        "If you have the cluster's configuration, run \"quorate status\" there instead.".to_owned(),
-    );
+    lines.push(help!(
+        "If you have the cluster's configuration, run \"{}\" there instead.",
+        Quorate::Status.scope(Scope::Elsewhere)
+    ));
     // `adopt` needs every member to respond.
     lines.push(if unhealthy.is_empty() {
-        format!("If you have none, run: quorate adopt {destination}")
+        help!("If you have none, run: {}", Quorate::Adopt.with(destination.to_string()))
     } else {
         format!("If you have none, see {REPAIR_GUIDE}.")
     });
@@ -145,29 +151,32 @@ pub fn steps_without_state(
 }
 
 /// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
-pub fn condition(cluster: &ClusterStatus) -> String {
+pub fn condition(cluster: &ClusterStatus) -> Help {
     let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
     let voters = cluster.voters();
     let down = cluster.down();
     let missing = majority(voters).saturating_sub(voters - down.len());
     let problem = if missing > 0 {
         let recovery = if cluster.lacks_state {
-            &format!("see {REPAIR_GUIDE}.")
+            help!("see {REPAIR_GUIDE}.")
         } else {
-            "run: quorate restore"
+            help!("run: {}", Quorate::Restore)
         };
-        &format!(
-            "\nTo regain quorum, bring back {missing} of: {}.\nIf they are permanently lost, \
-             {recovery}",
-            clean(&down.join(", "))
+        let down = clean(&down.join(", ")).into_owned();
+        help!(
+            "\nTo regain quorum, bring back {missing} of: {down}.\nIf they are permanently lost, \
+             {}",
+            recovery
         )
     } else if !cluster.alarms().is_empty() {
         "\nAn alarm is active, so it rejects all writes."
     } else {
-        ""
+        Help::default()
     };
     let after_reboot = after_reboot(cluster);
-    format!("Cluster {}: {}.{after_reboot}{problem}", clean(id), health(cluster.healthy(), voters))
+    let health = health(cluster.healthy(), voters);
+    let id = clean(id);
+    help!("Cluster {id}: {health}.{after_reboot}{}", problem)
 }
 
 /// Returns a line with the fault tolerance that a reboot would leave, if that is lower.
@@ -292,7 +301,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             let name = "b".to_owned();
             let member = MemberStatus { name, client_url, is_healthy, ..MemberStatus::default() };
             let cluster = ClusterStatus { members: vec![member], ..ClusterStatus::default() };
-            steps_without_state(&[cluster], "ops@10.0.0.6", has_advice).join("\n")
+            Help::join(steps_without_state(&[cluster], "ops@10.0.0.6", has_advice), "\n").plain()
         };
         let url = "https://10.0.0.7:2379";
         assert_eq!(steps(true, url, false), "");
@@ -325,8 +334,9 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
                 "Unreachable, and listed by no cluster that responds: c.",
                 "Cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
             ]
+            .map(Help::from)
         );
-        assert_eq!(conditions(&[removed]), ["No member responds."]);
+        assert_eq!(conditions(&[removed]), ["No member responds.".into()]);
     }
 
     #[test]
@@ -360,7 +370,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             ..ClusterStatus::default()
         };
         let healthy = "Cluster cdf8: 2 of 3 voting members healthy, tolerates no failures.";
-        assert_eq!(condition(&cluster), healthy);
+        assert_eq!(condition(&cluster).plain(), healthy);
         let shown = |cluster: &ClusterStatus| {
             let mut out = Vec::new();
             write_cluster(&mut Page::new(&mut out, ViewOptions::new(false, 100)), cluster, 0)

@@ -9,7 +9,10 @@ use quorate_providers::etcd::contents::group::Group;
 use quorate_providers::etcd::contents::usage::{Cause, KeyUsage, Totals, Usage};
 use serde_json::{Value as Json, json};
 
+use quorate_engine::advice::{Quorate, help};
+
 use super::page::{Page, Tone};
+use crate::invocation::Invocation;
 use crate::review::Field;
 use crate::text::count;
 
@@ -154,7 +157,7 @@ fn bytes(number: u64) -> String {
 }
 
 /// Returns the totals, what takes the most space, and how to free it.
-pub fn summary(snapshot: &OpenSnapshot, usage: &Usage) -> Vec<Field> {
+pub fn summary(snapshot: &OpenSnapshot, usage: &Usage, invocation: &Invocation) -> Vec<Field> {
     let Totals { keys, live_bytes, old_revisions, old_bytes } = usage.total;
     let live = format!("{} in {} {LIVE}", bytes(live_bytes), count(keys as usize, "key"));
     let revisions = count(old_revisions as usize, "revision");
@@ -167,11 +170,11 @@ pub fn summary(snapshot: &OpenSnapshot, usage: &Usage) -> Vec<Field> {
         ("Live", vec![live]),
         ("Old", vec![format!("{} in {revisions} {OLD}", bytes(old_bytes))]),
     ];
-    fields.extend(advice(usage));
+    fields.extend(advice(usage, invocation));
     fields
 }
 
-fn advice(usage: &Usage) -> [Field; 2] {
+fn advice(usage: &Usage, invocation: &Invocation) -> [Field; 2] {
     let largest = |measure: fn(&Totals) -> u64| {
         let group = usage.groups.iter().max_by_key(|(_, totals)| measure(totals));
         group.map_or_else(String::new, |(group, totals)| {
@@ -180,21 +183,30 @@ fn advice(usage: &Usage) -> [Field; 2] {
         })
     };
     let (cause, remedy) = match usage.cause() {
-        Cause::FreePages => ("Free pages".to_owned(), "Run `quorate defrag -threshold=0`."),
+        Cause::FreePages => {
+            ("Free pages".to_owned(), help!("Run `{}`.", Quorate::Defrag.with("-threshold=0")))
+        }
         Cause::OldRevisions => (
             format!("Old revisions{}", largest(|totals| totals.old_bytes)),
-            "Run `quorate etcdctl compact REVISION`, and then `quorate defrag`, which does both if \
-             the NOSPACE alarm is active. So that the database does not fill again, check that it \
-             is compacted regularly, and what writes the most rewritten keys.",
+            help!(
+                "Run `{}`, and then `{}`, which does both if the NOSPACE alarm is active. So that \
+                 the database does not fill again, check that it is compacted regularly, and what \
+                 writes the most rewritten keys.",
+                Quorate::Etcdctl.with_all(["compact", "REVISION"]),
+                Quorate::Defrag
+            ),
         ),
         Cause::LiveKeys => (
             format!("Live keys{}", largest(|totals| totals.live_bytes)),
-            "Compaction and defragmentation cannot free live keys. Stop what creates them and \
-             delete those that you do not need, or raise `quota-backend-bytes`. With the \
-             NOSPACE alarm, raise it first, and run `quorate defrag` to allow writes again.",
+            help!(
+                "Compaction and defragmentation cannot free live keys. Stop what creates them and \
+                 delete those that you do not need, or raise `quota-backend-bytes`. With the \
+                 NOSPACE alarm, raise it first, and run `{}` to allow writes again.",
+                Quorate::Defrag
+            ),
         ),
     };
-    let remedy = format!("{remedy} See docs/compaction-and-defragmentation.md.");
+    let remedy = invocation.text(remedy + " See docs/compaction-and-defragmentation.md.");
     [("Mostly", vec![cause]), ("To shrink", vec![remedy])]
 }
 

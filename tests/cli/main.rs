@@ -6,6 +6,7 @@
 // Test helpers may panic too.
 #![allow(clippy::unwrap_used)]
 
+mod advice;
 mod backend_errors;
 mod client_access;
 mod client_certificates;

@@ -47,7 +47,7 @@ impl Scenario {
             |text: &str| text.split(|c: char| c.is_whitespace() || c == '│').collect::<String>();
         let printed = words(&format!("{}{}", run.out, run.err));
         assert!(
-            printed.contains(&words(&advice.to_string())),
+            printed.contains(&words(&advice.help().plain())),
             "{advice}\n{}\n{}",
             run.out,
             run.err

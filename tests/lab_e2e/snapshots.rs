@@ -241,7 +241,7 @@ mod slow {
         }
         while put("large", &large) {}
         let status = workspace.run(&["status"]).expect_exit(3);
-        let advice = Advice::FullDatabase.to_string();
+        let advice = Advice::FullDatabase.help().plain();
         for words in [&advice, "`quorate defrag`", "would free", "`quorate snapshot show`"] {
             assert_prints(&status, words);
         }

@@ -6,6 +6,7 @@ use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate::invocation::Invocation;
 use quorate::review::Summary;
 use quorate::view::progress::{Command, Progress, write_summary};
 use quorate::view::summary::write_fields;
@@ -168,7 +169,8 @@ impl SimulatedCluster {
         diagnostic::render(&made.diagnostics, &made.sources, VIEW, &mut out).unwrap();
         if let Some(planning) = &made.planning {
             let summary = Summary::of(&planning.plan, made.diagnostics.iter().map(|of| of.summary));
-            write_fields(&mut Page::new(&mut out, VIEW), &summary.fields()).unwrap();
+            write_fields(&mut Page::new(&mut out, VIEW), &summary.fields(&Invocation::default()))
+                .unwrap();
         }
         clean(&String::from_utf8(out).unwrap())
     }

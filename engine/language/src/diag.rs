@@ -4,6 +4,7 @@ use std::any::Any;
 
 use serde::{Deserialize, Serialize};
 
+use crate::advice::Help;
 use crate::payload::Payload;
 use crate::source::Span;
 
@@ -72,7 +73,7 @@ pub struct Diagnostic {
     /// Relevant values, such as `("var.size", "3")`. Never contains sensitive values.
     pub values: Vec<(String, String)>,
     /// A suggestion, as a sentence.
-    pub help: Option<String>,
+    pub help: Option<Help>,
     /// The machine-readable form of `help`, if it has one.
     pub next: Option<Payload>,
     /// The existing object that blocks a create, if that is the cause.
@@ -173,7 +174,7 @@ impl Diagnostic {
     }
 
     /// Adds advice on what to do next.
-    pub fn help(mut self, help: impl Into<String>) -> Self {
+    pub fn help(mut self, help: impl Into<Help>) -> Self {
         self.help = Some(help.into());
         self
     }
@@ -196,8 +197,8 @@ impl Diagnostic {
     }
 
     /// Sets the help text, if there is one.
-    pub fn maybe_help(mut self, help: Option<String>) -> Self {
-        self.help = help.or(self.help);
+    pub fn maybe_help(mut self, help: Option<impl Into<Help>>) -> Self {
+        self.help = help.map(Into::into).or(self.help);
         self
     }
 

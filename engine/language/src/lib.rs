@@ -14,6 +14,7 @@
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod addr;
+pub mod advice;
 pub mod config;
 pub mod config_graph;
 pub mod context;

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Coordinator;
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, help};
 use crate::diag::Diagnostic;
 use crate::event::{Event, IgnoreEvents};
 use crate::observe::{ObserveContext, probe_in_place};
@@ -243,7 +244,8 @@ fn is_healthy(probe: &ProbeResult) -> bool {
 
 fn unhealthy(why: &str) -> Diagnostic {
     let detail = format!("All changes were applied and are recorded in the state, but {why}.");
-    Diagnostic::external("Cluster health check failed", detail).help(
-        "Run `quorate status` to see the condition of each member. Keep all data directories.",
-    )
+    Diagnostic::external("Cluster health check failed", detail).help(help!(
+        "Run `{}` to see the condition of each member. Keep all data directories.",
+        Quorate::Status
+    ))
 }

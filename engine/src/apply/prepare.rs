@@ -6,6 +6,7 @@ use super::consistency::check_consistent;
 use super::replacement::Part;
 use super::task::Work;
 use super::{Coordinator, missing_type};
+use crate::advice::{Quorate, Scope, help};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Configured;
 use crate::plan::Change;
@@ -115,9 +116,12 @@ impl Coordinator<'_> {
                 "Values that became known during apply changed the plan for {addr}: {reason}. \
                  The object was not changed."
             );
-            Diagnostic::external("Inconsistent final plan", detail)
-                .about(addr.to_string())
-                .help("Run `quorate apply` again to plan with the new values.")
+            Diagnostic::external("Inconsistent final plan", detail).about(addr.to_string()).help(
+                help!(
+                    "Run `{}` again to plan with the new values.",
+                    Quorate::Apply.scope(Scope::SameRun)
+                ),
+            )
         })?;
         let request = RealizeRequest { config: configured.raw, prior, planned };
         Ok(Work::Apply { resource, request })

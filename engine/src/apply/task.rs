@@ -7,6 +7,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::wait::{Progress, Wait, WaitError, title};
 use super::{Stop, batch};
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
 use crate::event::{Event, Events};
@@ -355,8 +356,10 @@ impl Task {
                 "Cannot write the journal, so the next step of {} was not started.",
                 self.addr
             );
-            return Err(Diagnostic::external("Apply stopped between steps", detail)
-                .help("Run `quorate apply` again to resume from the completed steps."));
+            return Err(Diagnostic::external("Apply stopped between steps", detail).help(help!(
+                "Run `{}` again to resume from the completed steps.",
+                Quorate::Apply.scope(Scope::SameRun)
+            )));
         }
         self.begun = begun;
         Ok(())
@@ -382,8 +385,10 @@ impl Task {
             "Cannot write the state, so the certificate of {} was not sent to its host.",
             self.addr
         );
-        Err(Diagnostic::external("Certificate not recorded", detail)
-            .help("Run `quorate apply` again once the state can be written."))
+        Err(Diagnostic::external("Certificate not recorded", detail).help(help!(
+            "Run `{}` again once the state can be written.",
+            Quorate::Apply.scope(Scope::SameRun)
+        )))
     }
 
     /// Runs one batch of steps on a host, and returns the replies of each step.
@@ -426,7 +431,10 @@ pub(super) async fn ask(world: &dyn Look, ask: Ask) -> Result<Reply, WorldError>
 
 fn was_interrupted(step: &Step) -> Diagnostic {
     let detail = format!("{} was canceled because the run was interrupted.", title(step));
-    let help = "Run `quorate apply` again to resume from the current state of the hosts.";
+    let help = help!(
+        "Run `{}` again to resume from the current state of the hosts.",
+        Quorate::Apply.scope(Scope::SameRun)
+    );
     Diagnostic::external("Wait interrupted", detail).help(help)
 }
 

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::task::ask;
 use super::{Stop, stopped};
 use crate::activity::{Activity, HighWaterMarks};
+use crate::advice::Help;
 use crate::observe::join_all;
 use crate::resource::WaitStatus;
 use crate::sensitive::Secrets;
@@ -219,7 +220,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         let error = WorldError {
             summary: "Condition not met",
             detail: format!("{} failed after {elapsed:.1} s: {why}", title(self.step)),
-            help: help.map(str::to_owned),
+            help: help.map(Help::from),
             effect: FailureEffect::NotDone,
             kind: None,
         };

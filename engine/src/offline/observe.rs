@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::hosts::{MachinesInUse, configured_hosts};
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, Scope, help};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::Inputs;
@@ -97,7 +98,10 @@ fn needs_host(
 ) -> Option<Diagnostic> {
     let addr = &lookup.addr;
     let error = |why: &str| {
-        let help = "Run \"quorate plan\" without -offline, once the change has been reviewed.";
+        let help = help!(
+            "Run \"{}\" without -offline, once the change has been reviewed.",
+            Quorate::Plan.scope(Scope::SameRun)
+        );
         let error = Diagnostic::external("Cannot plan offline", format!("{addr} {why}."));
         Some(error.about(addr.to_string()).help(help))
     };

@@ -360,8 +360,8 @@ impl UnreachableHost {
                 shell_quoted(data_source)
             );
             diagnostic.help = Some(match diagnostic.help.take() {
-                Some(help) => format!("{help}\n{exclude}"),
-                None => exclude,
+                Some(help) => help + "\n" + exclude,
+                None => exclude.into(),
             });
         }
         diagnostic

@@ -6,9 +6,8 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::addr::{
-    AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance, shell_quoted,
-};
+use crate::addr::{AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance};
+use crate::advice::{AdvisedCommand, Argument, Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::InstanceAt;
 use crate::value::Text;
@@ -109,30 +108,39 @@ impl PlanOptions {
         self.replace.iter().map(ToString::to_string).chain(needed).collect()
     }
 
-    /// Returns the flags of a command that also replaces the `needed` objects, and covers as little
+    /// Returns an apply that also replaces the `needed` objects, and covers as little
     /// else as it can. `are_planned` is true if the refused plan covers all of them.
-    pub(crate) fn flags_to_replace(&self, needed: &[String], are_planned: bool) -> String {
-        let replace = flags("-replace", self.replace_and(needed.to_vec()));
+    pub(crate) fn command_to_replace(
+        &self,
+        needed: &[String],
+        are_planned: bool,
+    ) -> AdvisedCommand {
+        let replace = arguments(Argument::Replace, self.replace_and(needed.to_vec()));
         // `-replace` fails for an object that the plan does not cover.
         let extent = match &self.extent {
-            Extent::All => String::new(),
-            Extent::Only(targets) if are_planned => flags("-target", targets),
-            Extent::Only(targets) => flags("-target", targets) + &flags("-target", needed),
-            Extent::Except(targets) if are_planned => flags("-exclude", targets),
-            Extent::Except(_) => String::new(),
+            Extent::All => Vec::new(),
+            Extent::Only(targets) if are_planned => arguments(Argument::Target, targets),
+            Extent::Only(targets) => {
+                [arguments(Argument::Target, targets), arguments(Argument::Target, needed)].concat()
+            }
+            Extent::Except(targets) if are_planned => arguments(Argument::Exclude, targets),
+            Extent::Except(_) => Vec::new(),
         };
-        replace + &extent
+        Quorate::Apply.with_all([replace, extent].concat()).scope(Scope::AsWritten)
     }
 
-    /// Returns the flags of a command that also excludes these objects. It has no `-target`, which
+    /// Returns an apply that also excludes these objects. It has no `-target`, which
     /// cannot be combined with `-exclude`.
-    pub(crate) fn flags_to_exclude(&self, objects: &[&InstanceAddr]) -> String {
+    pub(crate) fn command_to_exclude(&self, objects: &[&InstanceAddr]) -> AdvisedCommand {
         let replaced = self.replace.iter().filter(|addr| !objects.contains(addr));
         let excluded = match &self.extent {
             Extent::Except(targets) => &targets[..],
             Extent::All | Extent::Only(_) => &[],
         };
-        flags("-replace", replaced) + &flags("-exclude", excluded) + &flags("-exclude", objects)
+        let mut all = arguments(Argument::Replace, replaced);
+        all.extend(arguments(Argument::Exclude, excluded));
+        all.extend(arguments(Argument::Exclude, objects));
+        Quorate::Apply.with_all(all)
     }
 
     /// Returns the warning shown when planning with `-target` or `-exclude`.
@@ -157,7 +165,10 @@ impl PlanOptions {
              the configuration may have been ignored and the output values may not be fully \
              updated."
         );
-        let help = "Run \"quorate plan\" to verify that no other changes are pending.";
+        let help = help!(
+            "Run \"{}\" to verify that no other changes are pending.",
+            Quorate::Plan.scope(Scope::AsWritten)
+        );
         Some(Diagnostic::warning("Applied changes may be incomplete", detail).help(help))
     }
 
@@ -175,12 +186,20 @@ impl PlanOptions {
     }
 }
 
-/// Returns a command-line flag for each address, each after a space.
-fn flags(flag: &str, addrs: impl IntoIterator<Item = impl fmt::Display>) -> String {
-    addrs.into_iter().map(|addr| format!(" {flag}={}", shell_quoted(addr))).collect()
+/// Returns an argument of one kind for each address.
+fn arguments(
+    kind: fn(String) -> Argument,
+    addrs: impl IntoIterator<Item = impl fmt::Display>,
+) -> Vec<Argument> {
+    addrs.into_iter().map(|addr| kind(addr.to_string())).collect()
 }
 
 impl Target {
+    /// Returns the module, if the target is all of it.
+    pub fn as_module(&self) -> Option<&ModuleInstance> {
+        self.object.is_none().then_some(&self.module)
+    }
+
     /// True if an object is the target or belongs to it. A module without a key means all its
     /// instances.
     pub fn contains(&self, addr: &InstanceAddr) -> bool {
@@ -305,11 +324,14 @@ mod tests {
         ] {
             let options = PlanOptions { extent, ..PlanOptions::default() };
             for (are_planned, extent) in [(true, if_planned), (false, if_not_planned)] {
-                let flags = options.flags_to_replace(&needed, are_planned).replace('\'', "");
-                assert_eq!(flags, format!(" -replace=host_file.needed{extent}"));
+                let line = options
+                    .command_to_replace(&needed, are_planned)
+                    .line(None, &[])
+                    .replace('\'', "");
+                assert_eq!(line, format!("quorate apply -replace=host_file.needed{extent}"));
             }
-            let flags = options.flags_to_exclude(&[&object]).replace('\'', "");
-            assert_eq!(flags, format!("{to_exclude} -exclude=host_file.needed"));
+            let line = options.command_to_exclude(&[&object]).line(None, &[]).replace('\'', "");
+            assert_eq!(line, format!("quorate apply{to_exclude} -exclude=host_file.needed"));
         }
     }
 }

@@ -21,6 +21,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::advice::{Help, Quorate, Scope, help};
 use crate::diag::NextStep;
 use crate::value::Text;
 
@@ -221,15 +222,15 @@ impl UnsafeChange {
     }
 
     /// Returns advice on how to unblock the change.
-    pub fn remediation(&self, cluster: &Cluster) -> &'static str {
+    pub fn remediation(&self, cluster: &Cluster) -> Help {
         match self {
             // Without quorum, no configuration change can add or remove a member.
             UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. }
                 if cluster.lacks_quorum() =>
             {
-                REGAIN_QUORUM
+                regain_quorum_help()
             }
-            UnsafeChange::QuorumLost { .. } => REGAIN_QUORUM,
+            UnsafeChange::QuorumLost { .. } => regain_quorum_help(),
             UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. } => {
                 "First bring the members that are down back online; starting a member is always \
                  allowed. If a member's host is permanently lost, remove it from the configuration."
@@ -238,22 +239,33 @@ impl UnsafeChange {
                 "Add the replacement member first, and remove this one in a later plan."
             }
             UnsafeChange::NotListed { .. } => {
-                "The membership was changed outside Quorate. Run `quorate plan` again once all \
-                 members report the same member list."
+                help!(
+                    "The membership was changed outside Quorate. Run `{}` again once all members \
+                     report the same member list.",
+                    Quorate::Plan.scope(Scope::SameRun)
+                )
             }
             UnsafeChange::AmbiguousName { .. } => {
-                "Find the member that has the wrong name by its peer URL. Once `quorate status` \
-                 shows that the cluster has quorum without it, correct its `name` flag and restart \
-                 it. If the change was not yours, treat the host as compromised, and remove its \
-                 member by ID with `etcdctl member remove` instead."
+                help!(
+                    "Find the member that has the wrong name by its peer URL. Once `{}` shows that \
+                     the cluster has quorum without it, correct its `name` flag and restart it. If \
+                     the change was not yours, treat the host as compromised, and remove its \
+                     member by ID with `etcdctl member remove` instead.",
+                    Quorate::Status
+                )
             }
         }
     }
 }
 
-const REGAIN_QUORUM: &str = "The cluster has lost quorum. Bring the members that are down back \
-    online with their data, and check that they can reach each other. If they are permanently \
-    lost, run `quorate restore` to rebuild the cluster from the surviving members.";
+fn regain_quorum_help() -> Help {
+    help!(
+        "The cluster has lost quorum. Bring the members that are down back online with their data, \
+         and check that they can reach each other. If they are permanently lost, run `{}` to \
+         rebuild the cluster from the surviving members.",
+        Quorate::Restore
+    )
+}
 
 fn down_suffix(down: &[Text]) -> String {
     match down {

@@ -1,6 +1,7 @@
 //! Reclaims database space: compacts the history, defragments each member and disarms the NOSPACE
 //! alarm. (etcd: `op-guide/maintenance`)
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, Query, Reply, Step};
 
@@ -26,7 +27,10 @@ pub async fn steps(
         |member: &&MemberStatus| !member.is_healthy || member.alarms.contains(&Alarm::Corrupt);
     if let Some(MemberStatus { name, .. }) = cluster.members.iter().find(is_unhealthy) {
         let why = format!("{name} is not healthy");
-        return Err(refused(&why, "Fix that first. Run `quorate status` to check all members."));
+        return Err(refused(
+            &why,
+            help!("Fix that first. Run `{}` to check all members.", Quorate::Status),
+        ));
     }
     let quota = cluster.members.iter().filter_map(|member| member.quota).min().unwrap_or(u64::MAX);
     for member in due(cluster, threshold) {
@@ -114,7 +118,7 @@ fn endpoints(vantage: &MemberHost, cluster: &ClusterStatus) -> Option<Endpoints>
     })
 }
 
-fn refused(why: &str, help: &str) -> Box<Diagnostic> {
+fn refused(why: &str, help: impl Into<Help>) -> Box<Diagnostic> {
     let detail = format!("Cannot defragment the cluster: {why}.");
     Box::new(Diagnostic::external("Nothing was defragmented", detail).help(help))
 }

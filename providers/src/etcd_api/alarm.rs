@@ -75,7 +75,7 @@ impl Alarm {
                 "etcd raised the CORRUPT alarm and rejects all writes until it is disarmed.",
             ),
         };
-        finding.help(self.advice().to_string())
+        finding.help(self.advice().help())
     }
 
     /// Returns how to clear the alarm.

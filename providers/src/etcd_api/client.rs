@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::observe::join_all;
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Reply, WorldError};
@@ -20,7 +21,10 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of concurrent calls of a repeated request. They share round trips and disk writes.
 /// etcd rejects requests once 5,000 entries wait to be applied.
 const CONCURRENCY: usize = 1000;
-const PLAN_AGAIN: &str = "Run `quorate plan` again to read the current member list.";
+
+fn plan_again_help() -> Help {
+    help!("Run `{}` again to read the current member list.", Quorate::Plan.scope(Scope::SameRun))
+}
 
 /// A client for the gRPC API that every member serves on its client port.
 ///
@@ -49,7 +53,9 @@ impl ServiceApi for EtcdClient {
         loop {
             let (reply, completes_change) = match session.next(&change, &endpoints).await? {
                 Next::Done => return Ok(Reply::Done),
-                Next::Refused(why) => return Err(refused(caller, &change, &why, PLAN_AGAIN)),
+                Next::Refused(why) => {
+                    return Err(refused(caller, &change, &why, plan_again_help()));
+                }
                 Next::NotYet(why) => (Reply::failed(why), false),
                 // The next iteration checks the member list to see whether the change took effect.
                 Next::Send { endpoint, rpc } => {
@@ -82,7 +88,7 @@ impl ServiceApi for EtcdClient {
             // etcd rejects changes for a while after a member starts, and a promotion until the
             // learner has caught up, so any other failure is retried.
             if started.elapsed() >= scaled(change.retry_timeout()) {
-                return Err(refused(caller, &change, &why, PLAN_AGAIN));
+                return Err(refused(caller, &change, &why, plan_again_help()));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
@@ -222,7 +228,7 @@ impl Session<'_> {
     }
 }
 
-fn refused(caller: &Caller, change: &Change, why: &str, help: &str) -> WorldError {
+fn refused(caller: &Caller, change: &Change, why: &str, help: impl Into<Help>) -> WorldError {
     let detail = format!("Cannot {change} (request sent from {}): {why}.", caller.host);
     error::world("Cluster change failed", detail, &format!("No later steps were started. {help}"))
 }

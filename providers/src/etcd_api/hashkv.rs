@@ -5,21 +5,29 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
 use quorate_engine::world::{Reply, WorldError};
 
 use super::{Call, DataHash, Rejection, requests};
-use crate::transport::{error, sh};
+use crate::transport::error;
 
 /// How often to try. A compaction between two hashes makes them incomparable.
 const ATTEMPTS: usize = 3;
 const MISMATCH: &str = "etcd members have inconsistent data";
-const NO_MAJORITY: &str = "No majority shows which data is right. Run `quorate status -hashkv`, with \
-    all members started. If it names none, restore a snapshot that `quorate snapshot verify` has \
-    proven. If you know which member is right, stop the others and run `quorate restore`, with their \
-    names in -exclude-survivor.";
+
+fn no_majority_help() -> Help {
+    help!(
+        "No majority shows which data is right. Run `{}`, with all members started. If it names \
+         none, restore a snapshot that `{}` has proven. If you know which member is right, stop \
+         the others and run `{}`, with their names in -exclude-survivor.",
+        Quorate::Status.with("-hashkv"),
+        Quorate::SnapshotVerify,
+        Quorate::Restore
+    )
+}
 
 /// The hashes of a cluster's voters at one revision.
 #[derive(Debug, Default)]
@@ -176,23 +184,23 @@ impl Comparison {
         if minority.is_empty() {
             let names = self.hashes.keys().cloned().collect::<Vec<_>>().join(", ");
             let detail = format!("At revision {revision}, {names} do not all have the same data.");
-            return error::world(MISMATCH, detail, NO_MAJORITY)
+            return error::world(MISMATCH, detail, no_majority_help())
                 .of_kind(ErrorKind::InconsistentData);
         }
         let names = minority.join(", ");
         let replaceable = minority.iter().filter_map(|name| addrs.get(name));
-        let flags: String =
-            replaceable.map(|addr| format!(" -replace={}", sh::quote(addr))).collect();
-        let mut help = format!("Rebuild {names} from the majority.");
+        let flags: Vec<Argument> =
+            replaceable.map(|addr| Argument::Replace(addr.to_string())).collect();
+        let mut help = help!("Rebuild {names} from the majority.");
         if !flags.is_empty() {
-            help += &format!(
-                " If the plan changes any other member, first stop etcd on {names}.\n  \
-                 quorate apply{flags}"
+            help += help!(
+                " If the plan changes any other member, first stop etcd on {names}.\n  {}",
+                Quorate::Apply.with_all(flags)
             );
         }
         let detail =
             format!("At revision {revision}, the data of {names} differs from the majority.");
-        error::world(MISMATCH, detail, &help).of_kind(ErrorKind::InconsistentData)
+        error::world(MISMATCH, detail, help).of_kind(ErrorKind::InconsistentData)
     }
 
     /// Says which members were not compared, other than those that are known to be `down`.

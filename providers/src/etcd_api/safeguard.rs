@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::world::{Reply, WorldError};
 use serde::{Deserialize, Serialize};
 
@@ -12,12 +13,17 @@ use super::tool::{self, Tools};
 use super::{Call, DataHash, requests};
 use crate::transport::{error, sh};
 
-const NO_SNAPSHOT: &str = "Fix the cause, and run the command again. To do without, save your own \
-    with `quorate snapshot save`, and set `snapshot_before_changes = false`. Before a destroy, apply \
-    that setting.";
 const EMPTY_V2_STORE: &str = "Stay on etcd 3.5, with `enable-v2 = \"true\"` in `extra_args`. Copy the \
     keys that you need to the v3 API. List them with `ETCDCTL_API=2 etcdctl ls`, and delete each with \
     `ETCDCTL_API=2 etcdctl rm --recursive`. Then upgrade.";
+
+fn no_snapshot_help() -> Help {
+    help!(
+        "Fix the cause, and run the command again. To do without, save your own with `{}`, and set \
+         `snapshot_before_changes = false`. Before a destroy, apply that setting.",
+        Quorate::SnapshotSave
+    )
+}
 
 /// Fails if the voters' data differs. That includes a difference without a majority, although no
 /// member is then proven wrong: each restarted member would fail etcd's startup check.
@@ -117,7 +123,7 @@ impl Session<'_> {
         let failure = tool::run(self.caller, &task.tools.script("etcdctl", &run), password).await?;
         let Some(why) = failure else { return Ok(()) };
         let detail = format!("Saving a snapshot of {} failed:\n{why}", task.member);
-        Err(error::world("Cannot save snapshot", detail, NO_SNAPSHOT))
+        Err(error::world("Cannot save snapshot", detail, no_snapshot_help()))
     }
 
     pub(super) async fn check_v2_store(&self, task: &CheckV2Store) -> Result<Reply, WorldError> {

@@ -6,6 +6,7 @@
 
 use std::net::SocketAddr;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
@@ -64,12 +65,14 @@ pub(crate) fn port_conflict(
         .find(|(address, listener)| address.parse().is_ok_and(conflicts) && !is_own(listener))?;
     let who = unit.as_ref().map_or_else(|| process.clone(), |unit| format!("{process}, {unit}"));
     let remediation = match process.as_str() {
-        "etcd" => {
+        "etcd" => help!(
             "an etcd member that is not in this state is running there. To adopt its cluster, run \
-             `quorate adopt HOST` in an empty directory. Stop it only if it has been removed from \
-             its cluster, or if a package started it automatically and nothing uses it"
-        }
-        _ => "stop that process if it is not needed, or choose another port",
+             `{}` in an empty directory. Stop it only if it has been removed from its cluster, or \
+             if a package started it automatically and nothing uses it",
+            Quorate::Adopt.with("HOST")
+        )
+        .plain(),
+        _ => "stop that process if it is not needed, or choose another port".to_owned(),
     };
     Some(format!("port {} is in use by {who}: {remediation}", wanted.port()))
 }

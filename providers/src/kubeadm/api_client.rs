@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::Method;
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::timeout::scaled;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, WorldError};
 use rustls::ClientConfig;
@@ -297,7 +298,7 @@ fn not_updated(caller: &Caller, why: &str) -> WorldError {
          server on {} failed: {why}.",
         caller.host
     );
-    let help = "Fix the problem and run `quorate apply` again.";
+    let help = help!("Fix the problem and run `{}` again.", Quorate::Apply.scope(Scope::SameRun));
     error::world("Cannot update the kubeadm configuration", detail, help)
 }
 

@@ -19,6 +19,7 @@ mod missing_nodes;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
@@ -214,7 +215,7 @@ impl Resource for KubeadmExternalEtcd {
         let mut warnings = Vec::new();
         if !failures.is_empty() {
             let warning = Diagnostic::warning("Cannot access API servers", list(&failures));
-            warnings.push(warning.help(ACCESS_HELP));
+            warnings.push(warning.help(access_help()));
         }
         warnings.extend(stopped_warning(&nodes));
         warnings
@@ -407,9 +408,14 @@ impl Case {
     }
 }
 
-const ACCESS_HELP: &str = "To change the etcd members or CA, Quorate needs /etc/kubernetes/admin.conf \
-                           on each control plane node. If kubeadm's certificates have expired, \
-                           `quorate status` prints the command that renews them.";
+fn access_help() -> Help {
+    help!(
+        "To change the etcd members or CA, Quorate needs /etc/kubernetes/admin.conf on each \
+         control plane node. If kubeadm's certificates have expired, `{}` prints the command that \
+         renews them.",
+        Quorate::Status
+    )
+}
 
 /// Formats one reason per node.
 fn list(reasons: &BTreeMap<String, String>) -> String {
@@ -423,7 +429,7 @@ fn check_access(denied: &BTreeMap<String, String>) -> Result<(), Refusal> {
     }
     let detail = format!("{}\nNothing was changed.", list(denied));
     let error = Diagnostic::external("Cannot reconfigure the API servers", detail);
-    Err(error.help(ACCESS_HELP).into())
+    Err(error.help(access_help()).into())
 }
 
 /// Compares two comma-separated lists, ignoring their order.
@@ -444,7 +450,7 @@ fn stopped_warning(nodes: &[Observed<'_>]) -> Option<Diagnostic> {
         names.join(", ")
     );
     let warning = Diagnostic::warning("API servers are stopped", detail)
-        .help("Run `quorate restore` to resume. It asks for confirmation first.");
+        .help(help!("Run `{}` to resume. It asks for confirmation first.", Quorate::Restore));
     Some(warning.next(NextStep::Restore))
 }
 
@@ -545,7 +551,10 @@ impl UsedEtcd {
             names.join(", ")
         );
         let warning = Diagnostic::warning("API servers keep their previous etcd endpoints", detail);
-        Some(warning.help("Run `quorate apply` as soon as they are running again."))
+        Some(warning.help(help!(
+            "Run `{}` as soon as they are running again.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        )))
     }
 
     /// Returns true if any member runs on a control plane node.

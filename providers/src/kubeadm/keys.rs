@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::Env;
@@ -109,7 +110,7 @@ impl Capture {
         serde_json::from_slice(&env.unseal(sealed).map_err(|error| *error)?).map_err(|_| {
             let detail = "The sealed keys of the control plane have an unknown format.";
             let error = Diagnostic::error("Invalid object in the state", detail);
-            error.help("Restore the state from a backup with `quorate state push`.")
+            error.help(help!("Restore the state from a backup with `{}`.", Quorate::StatePush))
         })
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
@@ -188,7 +189,7 @@ pub(super) fn fill(
             let detail =
                 format!("The control plane no longer uses {path}. The node was not changed.");
             let stale = Diagnostic::external("Plan is stale", detail);
-            return Err(stale.help("Run `quorate apply` again."));
+            return Err(stale.help(help!("Run `{}` again.", Quorate::Apply.scope(Scope::SameRun))));
         };
         *content = Content::Secret(Arc::new(text.as_bytes().to_vec().into()));
     }

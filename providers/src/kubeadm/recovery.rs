@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::resource::Env;
@@ -54,7 +55,10 @@ impl ObservedControlPlane {
             Verdict::Pending(what, _) => {
                 let detail = format!("A rebuilt control plane would lack the changes to: {what}.");
                 let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
-                Some(warning.help("Run `quorate apply`, and back up the state."))
+                Some(warning.help(help!(
+                    "Run `{}`, and back up the state.",
+                    Quorate::Apply.scope(Scope::AsWritten)
+                )))
             }
         }
     }
@@ -99,8 +103,11 @@ impl ObservedControlPlane {
                 continue;
             };
             let detail = format!("The snapshot needs the key {key}, which {name} does not have.");
-            let help = "Restore a newer snapshot, or add the key to the encryption configuration of \
-                        each node. `quorate kubernetes export-keys DIR` writes all captured keys.";
+            let help = help!(
+                "Restore a newer snapshot, or add the key to the encryption configuration of each \
+                 node. `{}` writes all captured keys.",
+                Quorate::KubernetesExportKeys.with("DIR")
+            );
             let error = Diagnostic::error("API server cannot decrypt the snapshot", detail);
             return Err(error.help(help));
         }
@@ -123,8 +130,11 @@ pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Dia
     let help = if key.starts_with("kms:") {
         "KMS providers are unsupported. Back up and recover the control plane yourself."
     } else {
-        "If a node still has the key, capture it with `quorate apply`. Otherwise use a newer copy \
-         of the state, or a snapshot from before the key was added."
+        help!(
+            "If a node still has the key, capture it with `{}`. Otherwise use a newer copy of the \
+             state, or a snapshot from before the key was added.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        )
     };
     Err(Diagnostic::error("Encryption key is not in the state", detail).help(help))
 }
@@ -132,8 +142,11 @@ pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Dia
 fn no_keys() -> Diagnostic {
     let detail = "The state has no keys of the control plane. With new ones, no existing node, \
                   kubeconfig or service account token would work.";
-    let help = "If a node still runs, capture its keys with `quorate apply`. Otherwise use a newer \
-                copy of the state, or copy a backup of the keys to /etc/kubernetes/pki on one node.";
+    let help = help!(
+        "If a node still runs, capture its keys with `{}`. Otherwise use a newer copy of the \
+         state, or copy a backup of the keys to /etc/kubernetes/pki on one node.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
     Diagnostic::error("Kubernetes keys are missing", detail).help(help)
 }
 
@@ -223,9 +236,14 @@ pub async fn kubeconfig(
         problems.join("\n")
     );
     let help = match (has_expired, is_managed(object)) {
-        (true, true) => "Run `quorate apply -renew-only`, and then this command again.",
-        (true, false) => "Run `quorate status` for the command that renews the certificates.",
-        (false, _) => "Run `quorate plan`.",
+        (true, true) => help!(
+            "Run `{}`, and then this command again.",
+            Quorate::Apply.with(Argument::RenewOnly).scope(Scope::AsWritten)
+        ),
+        (true, false) => {
+            help!("Run `{}` for the command that renews the certificates.", Quorate::Status)
+        }
+        (false, _) => help!("Run `{}`.", Quorate::Plan.scope(Scope::AsWritten)),
     };
     Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
 }

@@ -3,6 +3,7 @@
 
 pub(crate) mod quotes;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::resource::WaitStatus;
 use quorate_engine::world::{Host, Op, Query, Reply, Step};
 
@@ -57,10 +58,13 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
         return WaitStatus::Pending(why);
     };
     let advice = match corruption_advice(&message.text, None) {
-        Some(advice @ Advice::DamagedData) => {
-            format!(". {advice}, with the `-replace` command that `quorate status` prints")
-        }
-        Some(advice) => format!(". {advice}"),
+        Some(advice @ Advice::DamagedData) => help!(
+            ". {}, with the `-replace` command that `{}` prints",
+            advice.help(),
+            Quorate::Status
+        )
+        .plain(),
+        Some(advice) => help!(". {}", advice.help()).plain(),
         None => String::new(),
     };
     let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);

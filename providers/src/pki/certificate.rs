@@ -18,6 +18,7 @@
 use std::sync::{Arc, LazyLock};
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
@@ -335,13 +336,14 @@ fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> String {
     let is_adopted = KeepExistingConfig::of(wanted).keep_existing_config() == Some(true);
     let is_missing = request.prior.is_none();
     if is_client && is_adopted && is_missing {
-        return format!(
+        return help!(
             "Set the module's ca_private_key_pem to the CA key, or ca_sign_command if a signer has \
              it. If the key is lost, copy another client certificate of this CA to {}, and its key \
-             to {}. Unless the cluster is in the state already, then run `quorate adopt` again in \
-             an empty directory.",
+             to {}. Unless the cluster is in the state already, then run `{}` again in an empty \
+             directory.",
             located(wanted),
-            Place::of(wanted).key_path().unwrap_or_default()
+            Place::of(wanted).key_path().unwrap_or_default(),
+            Quorate::Adopt
         );
     }
     WITHOUT_KEY.to_owned()

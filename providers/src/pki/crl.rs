@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::{Change, Plan};
@@ -82,7 +83,8 @@ pub fn unknown_serials(plan: &Plan, state: &State) -> Option<Diagnostic> {
         return None;
     }
     let detail = format!("The state records no certificate for {list} in revoked_serials.");
-    let help = "Unless another tool issued it, compare the number with `quorate cert list`.";
+    let help =
+        help!("Unless another tool issued it, compare the number with `{}`.", Quorate::CertList);
     Some(Diagnostic::warning("Unknown serial number", detail).help(help))
 }
 

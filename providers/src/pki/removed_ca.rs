@@ -1,6 +1,7 @@
 //! Plans a `pki_ca` at the address of one that was removed, as after a revert of a rotation.
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Change, PlannedObject};
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
@@ -80,9 +81,10 @@ fn trusted_again(name: &str) -> Diagnostic {
         "This plan trusts the removed CA {name} again. The members will accept every certificate \
          that it has signed, and any that a copy of its key signs."
     );
-    let help = format!(
-        "If that key may have leaked, do not apply: run `quorate cert forget {name}`. Otherwise, \
-         give the remaining clients new certificates, and remove the CA again."
+    let help = help!(
+        "If that key may have leaked, do not apply: run `{}`. Otherwise, give the remaining \
+         clients new certificates, and remove the CA again.",
+        Quorate::CertForget.with(name.to_string())
     );
     Diagnostic::warning("Removed CA is trusted again", detail).help(help)
 }
@@ -92,6 +94,6 @@ fn not_trusted_again(name: &str) -> Diagnostic {
         "This plan creates a new CA with the name {name}. The members keep rejecting the \
          certificates of the removed CA that had this name."
     );
-    let help = "To let its clients back in, run `quorate cert issue` for each of them.";
+    let help = help!("To let its clients back in, run `{}` for each of them.", Quorate::CertIssue);
     Diagnostic::warning("Removed CA is not trusted again", detail).help(help)
 }

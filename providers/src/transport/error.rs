@@ -2,6 +2,7 @@
 
 use std::error::Error;
 
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_engine::timeout;
 use quorate_engine::world::{FailureEffect, Op, WorldError};
@@ -15,8 +16,12 @@ pub(crate) const TIMED_OUT: &str = "Check that the address is correct, the host 
     ssh_config, or set QUORATE_TIMEOUT_SCALE.";
 
 /// An error about a host.
-pub fn world(summary: &'static str, detail: impl Into<String>, help: &str) -> WorldError {
-    let help = (!help.is_empty()).then(|| help.to_owned());
+pub fn world(
+    summary: &'static str,
+    detail: impl Into<String>,
+    help: impl Into<Help>,
+) -> WorldError {
+    let help = Some(help.into()).filter(|help| !help.is_empty());
     WorldError { summary, detail: detail.into(), help, effect: FailureEffect::NotDone, kind: None }
 }
 
@@ -134,10 +139,12 @@ pub(super) fn untrusted_path(host: &str, step: &str, output: &str) -> WorldError
 /// Returns the error for a test pod that did not run. Its output is about the kubelet, so the
 /// advice for Quorate's own commands does not fit.
 pub(crate) fn test_pod_failed(host: &str, step: &str, output: &str) -> WorldError {
-    let help = "etcd could not start there either, so no member was stopped or added there. \
-                Repair the host or correct the image, and run the command again. `quorate apply` \
-                can make other changes first, such as the start of a member that is down, with \
-                `-target`.";
+    let help = help!(
+        "etcd could not start there either, so no member was stopped or added there. Repair the \
+         host or correct the image, and run the command again. `{}` can make other changes first, \
+         such as the start of a member that is down, with `-target`.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
     let detail = step_failed(host, step, output).detail;
     world("Host cannot start a pod", detail, help).of_kind(ErrorKind::TestPodFailed)
 }
@@ -234,7 +241,7 @@ mod tests {
             assert_eq!(error.summary, summary, "{error:?}");
             assert_eq!(error.detail, format!("h1 reported:\n{}", answer.startup_output()));
             assert_eq!(error.kind == Some(ErrorKind::WrongUser), summary == "Wrong SSH user");
-            let blames_tools = error.help.is_some_and(|help| help.contains("coreutils"));
+            let blames_tools = error.help.is_some_and(|help| help.plain().contains("coreutils"));
             assert_eq!(blames_tools, complaint.contains("not found"));
         }
         let nothing = not_started("h1", &Answer::default());

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use quorate_engine::advice::Help;
 use quorate_engine::plan::{Goal, PlanOptions};
 use quorate_engine::world::{Host, Requirement};
 use quorate_providers::advice::REPAIR_GUIDE;
@@ -222,7 +223,7 @@ async fn adopting_degraded_cluster_is_refused_with_next_step() {
     let help = async |bench: &Bench| {
         let refusal =
             discover(&*bench.hosts, &["infra0".to_owned()], &resolve_host).await.unwrap_err();
-        refusal.help.unwrap()
+        refusal.help.unwrap().plain()
     };
     let (bench, _, simulation) = running(3).await;
     simulation.kill("infra2");
@@ -280,8 +281,11 @@ async fn status_of_one_host_does_not_blame_a_firewall_for_stopped_peers() {
     let hosts = vec![MemberHost::unknown(resolve_host(NAMES[0]))];
     let request = Request { hosts, now: crate::NOW, ..Request::default() };
     let findings = report(&*bench.hosts, request).await.findings;
-    let help: String =
-        findings.iter().filter_map(|finding| finding.diagnostic.help.as_deref()).collect();
+    let help: String = findings
+        .iter()
+        .filter_map(|finding| finding.diagnostic.help.as_ref())
+        .map(Help::plain)
+        .collect();
     assert!(help.contains("may be down") && !help.contains("No firewall"), "{findings:#?}");
 }
 

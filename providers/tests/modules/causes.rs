@@ -22,7 +22,7 @@ async fn findings_of(bench: &Bench, member: &str) -> Vec<(&'static str, String)>
     let mut found = Vec::new();
     for finding in status(bench, &*bench.hosts).await.findings {
         if finding.member.as_deref() == Some(member) {
-            let help = finding.diagnostic.help.unwrap_or_default();
+            let help = finding.diagnostic.help.unwrap_or_default().plain();
             found.push((finding.name, format!("{}\n{help}", finding.diagnostic.detail)));
         }
     }

@@ -215,7 +215,7 @@ async fn member_with_corrupt_data_is_replaced() {
     assert!(finding.diagnostic.detail.starts_with(expected), "{finding:?}");
     assert_eq!(unknown_data.name, "unknown_data");
     let command = r#"quorate apply -replace='module.etcd.etcd_static_pod.member["infra1"]'"#;
-    assert!(finding.diagnostic.help.as_ref().unwrap().ends_with(command), "{finding:?}");
+    assert!(finding.diagnostic.help.as_ref().unwrap().plain().ends_with(command), "{finding:?}");
     let quiet = bench.apply(&hcl(&ALL[..3], "")).await;
     for words in ["failed to open database", "-replace"] {
         assert!(quiet.warnings.contains(words), "{}", quiet.warnings);

@@ -124,7 +124,7 @@ async fn adopt_does_not_suggest_removing_a_running_member() {
     let (bench, ..) = created(&hcl(&[PEER_NETWORK; 3], "")).await;
     let refused = discover(&*bench.hosts, &[NAMES[0].to_owned()], &fake_host).await.unwrap_err();
     assert!(
-        refused.help.as_ref().unwrap().contains("is running. Add the SSH address"),
+        refused.help.as_ref().unwrap().plain().contains("is running. Add the SSH address"),
         "{refused:?}"
     );
     assert_eq!(refused.next, None);

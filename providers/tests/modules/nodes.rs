@@ -96,7 +96,11 @@ pub(crate) async fn status(bench: &Bench) -> Report {
 fn finding(report: &Report, name: &str) -> String {
     let found = report.findings.iter().filter(|finding| finding.name == name);
     let lines = found.map(|finding| {
-        format!("{}\n{}\n", finding.diagnostic.detail, finding.diagnostic.help.as_ref().unwrap())
+        format!(
+            "{}\n{}\n",
+            finding.diagnostic.detail,
+            finding.diagnostic.help.as_ref().unwrap().plain()
+        )
     });
     lines.collect()
 }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_engine::advice::AdvisedCommand;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use quorate_providers::etcd::health::report::{Report, Request, report};
@@ -20,17 +21,14 @@ pub(crate) async fn status(bench: &Bench, look: &dyn Look) -> Report {
 
 /// Asserts that `status HOST`, on each host, advises only commands that work without a state.
 pub(crate) async fn assert_advice_needs_no_state(bench: &Bench) {
-    let stateless = ["status", "adopt", "snapshot save -host", "snapshot show FILE"];
     for member in member_hosts(bench) {
         let hosts = vec![MemberHost::unknown(member.host)];
         let request = Request { hosts, now: bench.env.now, ..Request::default() };
         let Report { findings, recommendations, .. } = report(&*bench.hosts, request).await;
         for finding in findings.iter().chain(&recommendations) {
-            let help = finding.diagnostic.help.as_deref().unwrap_or_default();
-            for command in help.split("quorate ").skip(1) {
-                let works = stateless.iter().any(|start| command.starts_with(start));
-                assert!(works, "{}: {help}", finding.name);
-            }
+            let help = finding.diagnostic.help.clone().unwrap_or_default();
+            let needs_state = help.commands().any(AdvisedCommand::needs_state);
+            assert!(!needs_state, "{}: {}", finding.name, help.plain());
         }
     }
 }

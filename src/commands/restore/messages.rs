@@ -1,6 +1,7 @@
 //! Restore summaries and errors: the source of the data, the writes that are lost, and the API
 //! servers that are stopped.
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
@@ -17,9 +18,10 @@ use quorate_providers::kubeadm::api_servers::ApiServer;
 use super::Terminal;
 use crate::commands::maintenance::printer;
 use crate::context::Stop;
+use crate::invocation::Invocation;
 use crate::review::rollout::tolerates;
 use crate::review::{Field, grouped, held_back};
-use crate::text::{count, rfc3339, shell_word, some_of};
+use crate::text::{count, rfc3339, some_of};
 
 impl Terminal<'_> {
     /// Prints what the operator is about to approve.
@@ -52,7 +54,7 @@ impl Terminal<'_> {
             Proposal::Rejoin { record, preview } => {
                 rejoin(name, record, found, self.other_changes(preview)?)
             }
-            Proposal::Abandon => abandon(name),
+            Proposal::Abandon => abandon(name, &self.context.ui.invocation),
         };
         let condition = match found.members.serving().is_empty() {
             _ if found.members.is_split() => "split brain",
@@ -125,7 +127,7 @@ impl Terminal<'_> {
                 let loss = "Writes that only the lost members had will be lost, and possibly the \
                             last writes before the failure.";
                 let from = format!("the data of {survivor}, at revision {}", snapshot.revision);
-                (format!("Restore {name} from {from}"), vec![], caution, loss)
+                (format!("Restore {name} from {from}"), vec![], caution.map(Help::from), loss)
             }
             Origin::Interrupted(record) => {
                 let loss = "The restored member keeps the restored data, and any writes to it. The \
@@ -140,7 +142,11 @@ impl Terminal<'_> {
             None => String::new(),
         };
         let loss = format!("{loss}{comparison} The current data is renamed, not deleted.");
-        ([vec![title], rows].concat(), caution.map(str::to_owned), loss)
+        (
+            [vec![title], rows].concat(),
+            caution.map(|caution| self.context.ui.invocation.text(caution)),
+            loss,
+        )
     }
 
     /// Names the command that lists the lost writes. It needs a cluster to compare with, but not
@@ -152,11 +158,14 @@ impl Terminal<'_> {
         }
         vec![
             "To see what would be lost, run:".to_owned(),
-            format!("  quorate snapshot diff {}", shell_word(&source.to_string())),
+            self.context
+                .ui
+                .invocation
+                .text(help!("  {}", Quorate::SnapshotDiff.with(source.to_string()))),
         ]
     }
 
-    fn caution(&self, snapshot: &Snapshot) -> Option<&'static str> {
+    fn caution(&self, snapshot: &Snapshot) -> Option<Help> {
         match self.source {
             Some(SnapshotSource::Bucket(_)) if matches!(self.dating, Dating::KnownSince(_)) => {
                 Some(
@@ -168,11 +177,11 @@ impl Terminal<'_> {
                 "This snapshot is not known. Anyone who can write to the bucket could have created \
                  it just now. After an attack, choose one that was known before.",
             ),
-            _ if !snapshot.has_checksum => Some(
+            _ if !snapshot.has_checksum => Some(help!(
                 "This file has no checksum because it was copied from a member's data directory. \
-                 It may lack the latest writes or be damaged. Check it with `quorate snapshot \
-                 verify`.",
-            ),
+                 It may lack the latest writes or be damaged. Check it with `{}`.",
+                Quorate::SnapshotVerify
+            )),
             _ => None,
         }
     }
@@ -304,12 +313,14 @@ fn rejoin(cluster: &str, record: &ClusterRecord, found: &Survey, other: Vec<Stri
     ]
 }
 
-fn abandon(cluster: &str) -> Vec<Field> {
-    let effect = "The unfinished restore will be abandoned, and the API servers that it stopped \
-                  will be started. Afterward, run `quorate apply` to start any member that it \
-                  stopped.";
+fn abandon(cluster: &str, invocation: &Invocation) -> Vec<Field> {
+    let effect = help!(
+        "The unfinished restore will be abandoned, and the API servers that it stopped will be \
+         started. Afterward, run `{}` to start any member that it stopped.",
+        Quorate::Apply
+    );
     let title = format!("{cluster} is serving, and no member needs a restore");
-    vec![("Changes", vec![title, effect.to_owned()])]
+    vec![("Changes", vec![title, invocation.text(effect)])]
 }
 
 fn names<'h>(hosts: impl IntoIterator<Item = &'h Host>) -> String {

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::{KnownBackup, State};
@@ -421,21 +422,21 @@ fn access_key(environment: &Environment, bucket: &Bucket) -> Result<AccessKey, D
 fn read_file(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
     Snapshot::read(path).map_err(|error| match Snapshot::newest_sibling(path) {
         Some(Snapshot { path, revision, .. }) => {
-            let help = error.help.as_deref().unwrap_or_default();
-            let help = format!("{help} {} is intact, at revision {revision}.", path.display());
-            Box::new(error.help(help.trim_start()))
+            let intact = format!("{} is intact, at revision {revision}.", path.display());
+            let help = Help::join([error.help.clone().unwrap_or_default(), intact.into()], " ");
+            Box::new(error.help(help))
         }
         None => error,
     })
 }
 
 fn with_advice_to_name_a_snapshot(error: Diagnostic) -> Diagnostic {
-    let help = format!(
-        "{} If that location has no snapshots yet, name one that `quorate snapshot list` shows \
-         instead of `latest`.",
-        error.help.as_deref().unwrap_or_default()
+    let help = help!(
+        "If that location has no snapshots yet, name one that `{}` shows instead of `latest`.",
+        Quorate::SnapshotList
     );
-    error.help(help.trim_start())
+    let help = Help::join([error.help.clone().unwrap_or_default(), help], " ");
+    error.help(help)
 }
 
 fn postdating(entry: &CatalogEntry) -> Option<String> {
@@ -463,6 +464,6 @@ fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
 }
 
 fn not_found(detail: &str) -> Diagnostic {
-    let help = "Pass a snapshot that `quorate snapshot list` shows, or a local file.";
+    let help = help!("Pass a snapshot that `{}` shows, or a local file.", Quorate::SnapshotList);
     Diagnostic::error("Snapshot not found", detail).help(help)
 }

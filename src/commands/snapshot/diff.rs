@@ -39,7 +39,7 @@ pub fn run(context: &mut Context, args: &DiffArgs) -> Result<Exit, Stop> {
     // The list can be long, and only within `with_hosts` does a signal still end the process.
     with_hosts(None, async |_, _| {
         difference::write_keys(&mut context.ui.page(), &found)?;
-        context.ui.summarize(&difference::summary(&from, &to, &found))?;
+        context.ui.summarize(&difference::summary(&from, &to, &found, &context.ui.invocation))?;
         Ok(Exit::Success)
     })
 }

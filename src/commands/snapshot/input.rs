@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -97,11 +98,14 @@ impl<'a> Inputs<'a> {
     async fn running_cluster(&mut self) -> Result<OpenSnapshot, Stop> {
         let Ok(vantages) = member_hosts(&self.state()?) else {
             let detail = "The state contains no etcd members, so there is no cluster to read.";
-            let help = "Run the command in the cluster's directory, or name a snapshot in place of \
-                        the cluster. To save one, run: quorate snapshot save -host=root@10.0.0.6";
+            let help = help!(
+                "Run the command in the cluster's directory, or name a snapshot in place of the \
+                 cluster. To save one, run: {}",
+                Quorate::SnapshotSave.with(Argument::Host("root@10.0.0.6".into()))
+            );
             return Err(Diagnostic::error("No members found", detail).help(help).into());
         };
-        let source = healthy_source(self.context, self.hosts, vantages, "quorate status").await?;
+        let source = healthy_source(self.context, self.hosts, vantages).await?;
         let who = self.context.environment.who();
         audit::log_on_host(self.hosts, &source.host, &who, self.operation).await;
         init::make_dir()?;

@@ -40,6 +40,6 @@ pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
         return Ok(Exit::Success);
     }
     usage::write_tables(&mut context.ui.page(), &found)?;
-    context.ui.summarize(&usage::summary(&snapshot, &found))?;
+    context.ui.summarize(&usage::summary(&snapshot, &found, &context.ui.invocation))?;
     Ok(Exit::Success)
 }

@@ -1,5 +1,6 @@
 //! Diagnostics in Terraform's JSON format.
 
+use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Severity};
 use quorate_engine::source::{Position, SourceText, Sources, Span};
 use serde_json::{Value as Json, json};
@@ -47,7 +48,8 @@ pub fn diagnostic_json(diagnostic: &Diagnostic, sources: &Sources) -> Json {
 
 /// Joins the detail and the help, since the format has no field for the help.
 fn detail(diagnostic: &Diagnostic) -> String {
-    let parts = [Some(diagnostic.detail.as_str()), diagnostic.help.as_deref()];
+    let help = diagnostic.help.as_ref().map(Help::plain);
+    let parts = [Some(diagnostic.detail.as_str()), help.as_deref()];
     let parts: Vec<&str> = parts.into_iter().flatten().filter(|part| !part.is_empty()).collect();
     without_codes(&parts.join("\n\n"))
 }

@@ -8,6 +8,7 @@ use quorate_engine::value::{Type, Value};
 use std::path::Path;
 
 use super::*;
+use crate::invocation::Invocation;
 use crate::review::Detail;
 use sample::*;
 
@@ -15,8 +16,11 @@ fn shown(plan: &Plan, color: bool) -> String {
     let mut out = Vec::new();
     render(plan, ViewOptions::new(color, 80), &mut out).unwrap();
     let page = &mut Page::new(&mut out, ViewOptions::new(color, 80));
-    crate::view::summary::write_fields(page, &crate::review::Summary::of(plan, []).fields())
-        .unwrap();
+    crate::view::summary::write_fields(
+        page,
+        &crate::review::Summary::of(plan, []).fields(&Invocation::default()),
+    )
+    .unwrap();
     String::from_utf8(out).unwrap()
 }
 

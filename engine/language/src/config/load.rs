@@ -7,6 +7,7 @@ use super::decode::{Decoder, Item, items};
 use super::files::{self, Source};
 use super::{Call, Config, Module, Settings, check};
 use crate::addr::ModulePath;
+use crate::advice::{Quorate, help};
 use crate::context::FileError;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::source::Sources;
@@ -266,8 +267,10 @@ impl<'a> Loader<'a> {
         if files.is_empty() {
             let detail = format!("The directory {dir:?} contains no configuration files (*.hcl).");
             let help = if dir == "." {
-                "Change to the cluster's directory. To describe a new cluster here, run: quorate \
-                 init NAME=ADDRESS..."
+                help!(
+                    "Change to the cluster's directory. To describe a new cluster here, run: {}",
+                    Quorate::Init.with("NAME=ADDRESS...")
+                )
             } else {
                 "Check the module's `source`."
             };

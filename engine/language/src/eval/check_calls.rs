@@ -125,7 +125,10 @@ mod tests {
             let [InvalidCall { problem, unknown: None }] = &invalid_calls(&expr)[..] else {
                 panic!("{text}")
             };
-            assert!(problem.help.as_ref().unwrap().starts_with(instead), "{text}: {problem:?}");
+            assert!(
+                problem.help.as_ref().unwrap().plain().starts_with(instead),
+                "{text}: {problem:?}"
+            );
         }
     }
 }

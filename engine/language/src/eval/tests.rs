@@ -184,14 +184,14 @@ fn errors_include_referenced_values() {
     let pair = |name: &str, shown: &str| (name.to_owned(), shown.to_owned());
     let index = problem("var.names[var.size]");
     assert_eq!(index.values, [pair("var.names", "tuple with 2 elements"), pair("the index", "3")]);
-    assert_eq!(index.help.as_deref(), Some("The last valid index is 1."));
+    assert_eq!(index.help, Some("The last valid index is 1.".into()));
     assert_eq!(
         problem("var.names + var.size").values,
         [pair("var.names", "tuple with 2 elements")]
     );
     assert_eq!(problem("[for n in var.names : n + 1][0]").values, [pair("n", "\"a\"")]);
-    assert_eq!(problem("{ name = 1 }.nmae").help.as_deref(), Some("Did you mean \"name\"?"));
-    assert_eq!(problem("lenth([])").help.as_deref(), Some("Did you mean \"length\"?"));
+    assert_eq!(problem("{ name = 1 }.nmae").help, Some("Did you mean \"name\"?".into()));
+    assert_eq!(problem("lenth([])").help, Some("Did you mean \"length\"?".into()));
 }
 
 #[test]

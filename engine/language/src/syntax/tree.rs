@@ -149,7 +149,7 @@ mod tests {
         ] {
             let problem = *parse_body(text, SOURCE).unwrap_err();
             assert_eq!(problem.span.unwrap().start, start, "{text}: {problem:?}");
-            let found = problem.help.unwrap_or(problem.detail);
+            let found = problem.help.map_or(problem.detail, |help| help.plain());
             assert!(found.starts_with(help), "{text}: {found}");
         }
     }

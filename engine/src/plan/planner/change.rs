@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::{Planner, Request, unreadable};
 use crate::addr::{ConfigAddr, InstanceAddr, shell_quoted};
+use crate::advice::{Help, help};
 use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::Diagnostic;
@@ -390,11 +391,11 @@ fn explain_refused_replacement(
     let reasons: Vec<String> = because.iter().map(ToString::to_string).collect();
     let cause = format!("{addr} would be replaced because: {}.", reasons.join(", "));
     let remediation = |reason: &ReplaceReason| match reason {
-        ReplaceReason::Requested => Some(format!("Remove -replace={}.", shell_quoted(addr))),
+        ReplaceReason::Requested => Some(help!("Remove -replace={}.", shell_quoted(addr))),
         ReplaceReason::Tainted | ReplaceReason::Attribute(_) | ReplaceReason::Type(_) => None,
     };
-    let hints: Vec<String> =
+    let hints: Vec<Help> =
         because.iter().filter_map(remediation).chain(diagnostic.help.clone()).collect();
     let detail = format!("{} {cause}", diagnostic.detail);
-    Diagnostic { detail, ..diagnostic }.help(hints.join("\n"))
+    Diagnostic { detail, ..diagnostic }.help(Help::join(hints, "\n"))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::Planner;
 use crate::addr::{InstanceAddr, shell_quoted};
+use crate::advice::{Help, Quorate, help};
 use crate::clock_skew;
 use crate::config_graph::Node;
 use crate::diag::{Diagnostic, Diagnostics};
@@ -140,10 +141,11 @@ impl Planner<'_> {
             siblings.map(|sibling| format!("  -replace={}", shell_quoted(&sibling.addr))).collect();
         let names: Vec<String> = objects.iter().map(|object| object.addr.to_string()).collect();
         let help = match (moved, options.is_empty()) {
-            (Some(object), _) => format!("It has moved to {}.", object.addr),
-            (None, false) => format!("Specify the instances to replace:\n{}", options.join("\n")),
+            (Some(object), _) => format!("It has moved to {}.", object.addr).into(),
+            (None, false) => help!("Specify the instances to replace:\n{}", options.join("\n")),
             (None, true) => did_you_mean(&addr.to_string(), &names)
-                .unwrap_or_else(|| "\"quorate state list\" lists all addresses.".to_owned()),
+                .map(Help::from)
+                .unwrap_or_else(|| help!("\"{}\" lists all addresses.", Quorate::StateList)),
         };
         Diagnostic::error("Object not found", detail).help(help)
     }

@@ -10,7 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
-use crate::addr::{InstanceAddr, ModuleInstance, shell_quoted};
+use crate::addr::{InstanceAddr, ModuleInstance};
+use crate::advice::{Argument, Help, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::quorum::lineage::ClusterRecord;
 use crate::quorum::{ObservedCluster, ObservedMember, block_of, group_into_clusters};
@@ -166,18 +167,18 @@ impl Planner<'_> {
     }
 
     /// Returns the advice for objects that a plan must not delete, the most harmless first.
-    fn ways_out(&self, objects: &[&InstanceAddr], to_destroy: &str) -> String {
-        let addresses: Vec<String> = self.addresses_of(objects).iter().map(shell_quoted).collect();
-        let targets: Vec<String> = addresses.iter().map(|addr| format!("-target={addr}")).collect();
-        format!(
-            "If this is a mistake, revert the change. After a rename, run `quorate state mv OLD \
-             NEW`.\n{}\n{to_destroy}, run:\n  quorate destroy {}",
-            self.how_to_stop_managing(objects, &addresses.join(" ")),
-            targets.join(" ")
+    fn ways_out(&self, objects: &[&InstanceAddr], to_destroy: &str) -> Help {
+        let addresses = self.addresses_of(objects);
+        help!(
+            "If this is a mistake, revert the change. After a rename, run `{}`.\n{}\n{to_destroy}, \
+             run:\n  {}",
+            Quorate::StateMv.with_all(["OLD", "NEW"]),
+            self.how_to_stop_managing(objects, &addresses),
+            Quorate::Destroy.with_all(addresses.iter().cloned().map(Argument::Target))
         )
     }
 
-    fn how_to_stop_managing(&self, objects: &[&InstanceAddr], addresses: &str) -> String {
+    fn how_to_stop_managing(&self, objects: &[&InstanceAddr], addresses: &[String]) -> Help {
         let paths: BTreeSet<_> = objects.iter().map(|addr| addr.module.path()).collect();
         // A `removed` block takes every instance of a module, with everything in it.
         let whole_module = paths.first().filter(|path| {
@@ -189,10 +190,10 @@ impl Planner<'_> {
                 "To stop managing it and leave the hosts as they are, replace the module block \
                  with:\n  removed {{\n    from = {path}\n    lifecycle {{ destroy = false }}\n  }}"
             ),
-            None => format!(
+            None => help!(
                 "A `removed` block takes only a whole module. To stop managing just this and leave \
-                 the hosts as they are, run this, first with -dry-run:\n  quorate state rm \
-                 {addresses}"
+                 the hosts as they are, run this, first with -dry-run:\n  {}",
+                Quorate::StateRm.with_all(addresses.iter().cloned().map(Argument::Address))
             ),
         }
     }

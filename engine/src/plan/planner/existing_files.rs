@@ -3,28 +3,38 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::advice::{Help, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics, NextStep, Obstacle};
 
 /// The maximum number of entries to list. The rest are only counted.
 const MAX_LISTED: usize = 20;
 
-const RECOVER_STATE_HELP: &str = "\
-These files are not in the current state. They may belong to a different state, or the state may \
-have been lost. To recover it:
-  - run Quorate in the same directory and with the same backend as before; or
-  - push a backup: quorate state push FILE. The previous state is kept next to the current one \
-(quorate.state.json.backup, or quorate.backup with a remote backend).
-If there is no backup, import what exists: for an etcd cluster, run quorate adopt HOST in an empty \
-directory.
-If you renamed a module, run: quorate state mv module.OLD module.NEW";
+fn recover_state_help() -> Help {
+    help!(
+        "These files are not in the current state. They may belong to a different state, or the \
+         state may have been lost. To recover it:\n  - run Quorate in the same directory and with \
+         the same backend as before; or\n  - push a backup: {}. The previous state is kept next to \
+         the current one (quorate.state.json.backup, or quorate.backup with a remote backend).\nIf \
+         there is no backup, import what exists: for an etcd cluster, run {} in an empty \
+         directory.\nIf you renamed a module, run: {}",
+        Quorate::StatePush.with("FILE"),
+        Quorate::Adopt.with("HOST"),
+        Quorate::StateMv.with_all(["module.OLD", "module.NEW"])
+    )
+}
 
 /// The advice if nothing shows who owns the files, or whether they are in use.
-const UNKNOWN_OWNER_HELP: &str = "\
-Quorate does not overwrite files that it does not manage. Inspect them on the hosts.
-If nothing uses them, move them aside and plan again.
-If another state manages them, use that state, or restore it: quorate state push FILE
-If you renamed a module, run: quorate state mv module.OLD module.NEW
-Otherwise, import them. For an etcd cluster, run quorate adopt HOST in an empty directory.";
+fn unknown_owner_help() -> Help {
+    help!(
+        "Quorate does not overwrite files that it does not manage. Inspect them on the hosts.\nIf \
+         nothing uses them, move them aside and plan again.\nIf another state manages them, use \
+         that state, or restore it: {}\nIf you renamed a module, run: {}\nOtherwise, import them. \
+         For an etcd cluster, run {} in an empty directory.",
+        Quorate::StatePush.with("FILE"),
+        Quorate::StateMv.with_all(["module.OLD", "module.NEW"]),
+        Quorate::Adopt.with("HOST")
+    )
+}
 
 /// Replaces the errors about paths that already exist with a single one. Its advice is the most
 /// cautious that applies: recover the state if any file is in use, remove what another tool has
@@ -78,19 +88,20 @@ fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
     let run = commands.iter().map(|(host, command)| format!("  - {host}: {command}"));
     let has_other_hosts = obstacles.iter().any(|obstacle| !commands.contains_key(&*obstacle.host));
     let others = if has_other_hosts {
-        format!("\nOn the other hosts: {UNKNOWN_OWNER_HELP}")
+        help!("\nOn the other hosts: {}", unknown_owner_help())
     } else {
-        String::new()
+        Help::default()
     };
     let detail = format!(
         "Another tool left files behind at paths that this plan would create:\n{}\nNothing was \
          changed.",
         places(obstacles)
     );
-    let help = format!(
+    let help = help!(
         "No running process was found to use them. To remove them and the tool's other leftovers, \
-         run on each host:\n{}{others}",
-        rows(run)
+         run on each host:\n{}{}",
+        rows(run),
+        others
     );
     Diagnostic::error("Files already exist", detail).help(help)
 }
@@ -126,7 +137,7 @@ fn unmanaged_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
         "This plan would create paths that already exist:\n{}\nNothing was changed.",
         places(obstacles)
     );
-    Diagnostic::error("Files already exist", detail).help(UNKNOWN_OWNER_HELP)
+    Diagnostic::error("Files already exist", detail).help(unknown_owner_help())
 }
 
 /// Reports the files of a running service, which suggest a lost state.
@@ -136,7 +147,7 @@ fn files_in_use_error(summary: &'static str, obstacles: &[&Obstacle]) -> Diagnos
          remove them: running processes depend on them.",
         places(obstacles)
     );
-    Diagnostic::error(summary, detail).help(RECOVER_STATE_HELP).next(NextStep::RestoreState)
+    Diagnostic::error(summary, detail).help(recover_state_help()).next(NextStep::RestoreState)
 }
 
 fn rows(lines: impl Iterator<Item = String>) -> String {

@@ -4,7 +4,8 @@
 //! timers that nothing owns if the host returns.
 
 use super::Planner;
-use crate::addr::{InstanceAddr, ModuleInstance, shell_quoted};
+use crate::addr::{InstanceAddr, ModuleInstance};
+use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::Goal;
 use crate::state::{LostHost, Machine, Stored};
@@ -95,10 +96,11 @@ fn lost_host_warning(subject: &str, host: &Host, is_recorded: bool) -> Diagnosti
          and data, stay there."
     );
     let help = if is_recorded {
-        format!(
+        help!(
             "`plan` and `status` keep watching for its member. If the machine is gone, run this \
-             afterward:\n  quorate state rm {}",
-            shell_quoted(ModuleInstance::lost_host(&address))
+             afterward:\n  {}",
+            Quorate::StateRm
+                .with(Argument::Address(ModuleInstance::lost_host(&address).to_string()))
         )
     } else {
         format!("If that machine becomes available again at {address}, wipe it.")

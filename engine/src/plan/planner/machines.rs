@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::Planner;
-use crate::addr::{InstanceAddr, shell_quoted};
+use crate::addr::InstanceAddr;
+use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::plan::check::removes_file;
 use crate::plan::{Change, Goal};
@@ -132,11 +133,11 @@ fn unknown_location(addr: &InstanceAddr) -> Diagnostic {
         "{addr} is a cluster member, but its location is not stored in plaintext in the state. \
          Nothing was changed."
     );
-    let help = format!(
+    let help = help!(
         "First apply with the member in the configuration and its host, name, addresses and \
          directories not sensitive. Then remove it and apply again. To keep it running without \
-         Quorate, run `quorate state rm {}`.",
-        shell_quoted(addr)
+         Quorate, run `{}`.",
+        Quorate::StateRm.with(Argument::Address(addr.to_string()))
     );
     Diagnostic::error("Cannot remove member", detail).about(addr.to_string()).help(help)
 }

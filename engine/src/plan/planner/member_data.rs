@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Planner;
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
 use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
 #[cfg(doc)]
@@ -102,10 +103,13 @@ fn foreign_cluster_serves(cluster: &ObservedCluster, members: &Refused<'_>) -> D
         serving_id(cluster),
         describe(cluster, members)
     );
-    let help = "Use the newest state. If this is the newest, choose the data to keep:\n  \
-                - The state's cluster: stop the members that respond, and plan again.\n  \
-                - The cluster that responds: run `quorate snapshot save FILE`, and then `quorate \
-                restore FILE`.";
+    let help = help!(
+        "Use the newest state. If this is the newest, choose the data to keep:\n  - The state's \
+         cluster: stop the members that respond, and plan again.\n  - The cluster that responds: \
+         run `{}`, and then `{}`.",
+        Quorate::SnapshotSave.with("FILE"),
+        Quorate::Restore.with("FILE")
+    );
     Diagnostic::error("Cluster is not the one in the state", detail)
         .help(help)
         .next(NextStep::RestoreState)
@@ -117,8 +121,13 @@ fn superseded_cluster_serves(cluster: &ObservedCluster) -> Diagnostic {
          members to that cluster or remove them from it. Nothing was changed.",
         serving_id(cluster)
     );
-    let help = "Start the restored members, then run `quorate restore` to reunite the cluster. If \
-                their data is lost, run `quorate snapshot save FILE` and `quorate restore FILE`.";
+    let help = help!(
+        "Start the restored members, then run `{}` to reunite the cluster. If their data is lost, \
+         run `{}` and `{}`.",
+        Quorate::Restore,
+        Quorate::SnapshotSave.with("FILE"),
+        Quorate::Restore.with("FILE")
+    );
     Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::RestoreSnapshot)
 }
 
@@ -138,11 +147,11 @@ fn may_have_other_writes(
     );
     let addrs: Vec<&InstanceAddr> = members.keys().copied().collect();
     let needed: Vec<String> = addrs.iter().map(ToString::to_string).collect();
-    let mut help = format!(
-        "Use the newest state. To set their data aside and keep cluster {serving}:\n  quorate \
-         apply{}\nTo leave them stopped for now:\n  quorate apply{}",
-        options.flags_to_replace(&needed, true),
-        options.flags_to_exclude(&addrs)
+    let mut help = help!(
+        "Use the newest state. To set their data aside and keep cluster {serving}:\n  {}\nTo leave \
+         them stopped for now:\n  {}",
+        options.command_to_replace(&needed, true),
+        options.command_to_exclude(&addrs)
     );
     // A restore stops the cluster, so it is advised only if the cluster ID in each member's data
     // was readable. Otherwise the restore may fail to read that data too.
@@ -150,10 +159,10 @@ fn may_have_other_writes(
         let listed = cluster.members.values().filter_map(|member| member.listed.as_ref());
         let responding = listed.filter(|listed| listed.is_responding);
         let responding: Vec<&str> = responding.map(|listed| &*listed.name).collect();
-        help += &format!(
+        help += help!(
             "\nTo keep their data instead of cluster {serving}, stop the members that respond, and \
-             run:\n  quorate restore -exclude-survivor={}",
-            responding.join(",")
+             run:\n  {}",
+            Quorate::Restore.with(format!("-exclude-survivor={}", responding.join(",")))
         );
     }
     let replaced = options.replace_and(needed);
@@ -171,15 +180,19 @@ fn may_be_outdated(
         describe(cluster, members)
     );
     let help = if members.len() == cluster.members.len() {
-        "Use the newest state. If this is the newest, choose the data to keep:\n  \
-         - The data that the members have: run `quorate restore`.\n  \
-         - The state's cluster: restore a snapshot of it, with `quorate restore FILE`."
-            .to_owned()
+        help!(
+            "Use the newest state. If this is the newest, choose the data to keep:\n  - The data \
+             that the members have: run `{}`.\n  - The state's cluster: restore a snapshot of it, \
+             with `{}`.",
+            Quorate::Restore,
+            Quorate::Restore.with("FILE")
+        )
     } else {
-        format!(
+        help!(
             "Use the newest state, and bring back the hosts that have the current data. If they \
-             are lost, run `quorate restore`. To start only the other members:\n  quorate apply{}",
-            options.flags_to_exclude(&members.keys().copied().collect::<Vec<_>>())
+             are lost, run `{}`. To start only the other members:\n  {}",
+            Quorate::Restore,
+            options.command_to_exclude(&members.keys().copied().collect::<Vec<_>>())
         )
     };
     Diagnostic::error(OTHER_DATA, detail).help(help).next(NextStep::Restore)

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::addr::{InstanceAddr, Mode};
+use crate::advice::{Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::Desired;
@@ -66,9 +67,13 @@ fn refusal(first: &InstanceAddr, second: &InstanceAddr) -> Diagnostic {
         "{first} and {second} have different resource types. A cluster cannot change the type of \
          its members, or have members of both types. Nothing was changed."
     );
-    let help = "Revert the module's `source` or the resource type. To move the data to a cluster \
-                of the other type, run `quorate snapshot save FILE`, create that cluster on new \
-                hosts from a new working directory, and run `quorate restore FILE` there. If you \
-                do not need the data, run `quorate destroy` first.";
+    let help = help!(
+        "Revert the module's `source` or the resource type. To move the data to a cluster of the \
+         other type, run `{}`, create that cluster on new hosts from a new working directory, and \
+         run `{}` there. If you do not need the data, run `{}` first.",
+        Quorate::SnapshotSave.with("FILE"),
+        Quorate::Restore.with("FILE").scope(Scope::Elsewhere),
+        Quorate::Destroy
+    );
     Diagnostic::error("Cannot change or mix member types", detail).help(help)
 }

@@ -8,7 +8,8 @@ use rustc_hash::FxHashMap as HashMap;
 use super::involvement::Objection;
 use super::returned_hosts::follows_former_member;
 use super::{Planner, Reader, refuse_actions};
-use crate::addr::{InstanceAddr, shell_quoted};
+use crate::addr::InstanceAddr;
+use crate::advice::{Argument, Help, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
 use crate::lost_host::DecodedHost;
@@ -274,22 +275,24 @@ impl Planner<'_> {
         if has_quorum && let Some(unmanaged) = down.find(|member| !cluster.is_managed(member)) {
             let Member { id, name, peer_url, .. } = unmanaged;
             let membership = self.inputs.registry.membership(addr);
-            let remove =
-                membership.map(|membership| membership.remove_command(id)).unwrap_or_default();
-            let help = format!(
+            let remove = membership
+                .map(|membership| Help::from(membership.remove_command(id)))
+                .unwrap_or_default();
+            let help = help!(
                 "{name} is not in the state or the configuration, so it was not probed and counts \
                  as down. Check the member at {peer_url}. If it is running, restore the state that \
-                 contains it. Only if it is permanently lost, remove it with `{remove}`."
+                 contains it. Only if it is permanently lost, remove it with `{}`.",
+                remove
             );
             return refused.help(help).next(NextStep::RemoveMember { id: id.to_string() });
         }
         // Where `reason` has a next step of its own, such as a restore, that advice takes
         // precedence.
         if next.is_none() && self.may_have_expired_certificates(cluster) {
-            let help = format!(
-                "{} If a member is running but its certificates have expired, run `quorate apply \
-                 -renew-only` first.",
-                reason.remediation(running)
+            let help = help!(
+                "{} If a member is running but its certificates have expired, run `{}` first.",
+                reason.remediation(running),
+                Quorate::Apply.with(Argument::RenewOnly)
             );
             return refused.help(help).next(NextStep::Renew);
         }
@@ -345,7 +348,7 @@ impl Planner<'_> {
 fn removal_blocked(
     addr: &InstanceAddr,
     condition: &ClusterCondition,
-    advice: Option<&str>,
+    advice: Option<Help>,
 ) -> Diagnostic {
     let because = match condition {
         ClusterCondition::QueryFailed { member, why, .. } => format!(" ({member} {why})"),
@@ -357,11 +360,13 @@ fn removal_blocked(
     );
     let refused = Diagnostic::error("Cannot remove member", detail).about(addr.to_string());
     if matches!(condition, ClusterCondition::QueryFailed { .. }) {
-        let advice = advice.map(|advice| format!(" {advice}")).unwrap_or_default();
-        let help = format!(
-            "If certificates have expired, run `quorate apply -renew-only` first.{advice} A slow \
-             member still votes: restart it only if `quorate status` shows that the cluster has \
-             quorum without it."
+        let advice = advice.map(|advice| help!(" {}", advice)).unwrap_or_default();
+        let help = help!(
+            "If certificates have expired, run `{}` first.{} A slow member still votes: restart it \
+             only if `{}` shows that the cluster has quorum without it.",
+            Quorate::Apply.with(Argument::RenewOnly),
+            advice,
+            Quorate::Status
         );
         return refused.help(help).next(NextStep::Renew);
     }
@@ -374,8 +379,11 @@ fn removal_blocked(
             lists.iter().map(row).collect::<String>()
         ));
     }
-    let help = "Start the members that can be recovered, and plan again. If they do not form a \
-                cluster, `quorate restore` shows each member's progress and asks before acting.";
+    let help = help!(
+        "Start the members that can be recovered, and plan again. If they do not form a cluster, \
+         `{}` shows each member's progress and asks before acting.",
+        Quorate::Restore
+    );
     refused.help(help).next(NextStep::Restore)
 }
 
@@ -385,8 +393,11 @@ fn restart_blocked(input: &InstanceAddr, member: &InstanceAddr) -> Diagnostic {
         "The change of {input} restarts {member}, but the members did not return a consistent \
          member list. Nothing was changed."
     );
-    let help = "Run `quorate status` for the cause. To repair the cluster first, keep the current \
-                settings of this object in the configuration.";
+    let help = help!(
+        "Run `{}` for the cause. To repair the cluster first, keep the current settings of this \
+         object in the configuration.",
+        Quorate::Status
+    );
     Diagnostic::error("Cannot restart member", detail).about(input.to_string()).help(help)
 }
 
@@ -395,7 +406,10 @@ fn restart_blocked(input: &InstanceAddr, member: &InstanceAddr) -> Diagnostic {
 fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
     let each: Vec<String> = clusters.iter().map(|(name, id)| format!("{name} to {id}")).collect();
     let detail = format!("The members belong to different clusters: {}.", each.join(", "));
-    let help = "Run `quorate restore` to compare the members and, after approval, reunite them.";
+    let help = help!(
+        "Run `{}` to compare the members and, after approval, reunite them.",
+        Quorate::Restore
+    );
     Diagnostic::external("Split brain detected", detail).help(help).next(NextStep::Restore)
 }
 
@@ -432,10 +446,10 @@ fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<Stri
     if !too_few_respond || !starting_is_enough {
         return None;
     }
-    let targets: String =
-        stopped_voters.into_iter().map(|addr| format!(" -target={}", shell_quoted(addr))).collect();
-    Some(format!(
+    let targets = stopped_voters.into_iter().map(|addr| Argument::Target(addr.to_string()));
+    Some(help!(
         "That has to wait until the unreachable hosts are back or removed. To regain quorum now, \
-         start only the stopped members:\n  quorate apply{targets}"
+         start only the stopped members:\n  {}",
+        Quorate::Apply.with_all(targets)
     ))
 }

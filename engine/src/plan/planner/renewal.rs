@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use super::{Planner, Request, Source, unreadable};
-use crate::addr::{InstanceAddr, shell_quoted};
+use crate::addr::InstanceAddr;
+use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::{Configured, Locations};
 use crate::payload::Payload;
@@ -129,10 +130,10 @@ fn skipped_warning(addr: &InstanceAddr, mut warning: Diagnostic, in_flight: bool
         // A full plan is refused while a member's certificate is expired.
         warning.next = Some(Payload::new(NextStep::ApplyObject));
     }
-    let help = format!(
+    let help = help!(
         "If it is managed by another state, restore that state. Otherwise, to replace it and \
-         change no member, run: quorate apply -target={}",
-        shell_quoted(addr)
+         change no member, run: {}",
+        Quorate::Apply.with(Argument::Target(addr.to_string()))
     );
     warning.help(help).about(addr.to_string())
 }

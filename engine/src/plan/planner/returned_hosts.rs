@@ -9,6 +9,7 @@
 
 use super::{Planner, Source};
 use crate::addr::InstanceAddr;
+use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
 use crate::footprint::Footprint;
 use crate::lost_host::{DecodedHost, LostObject, Role, Verdict};
@@ -346,6 +347,6 @@ fn still_serving_error(host: &Host) -> Diagnostic {
         host.with_address()
     );
     Diagnostic::external("Cannot reuse the host", detail)
-        .help("Run `quorate restore` first.")
+        .help(help!("Run `{}` first.", Quorate::Restore))
         .next(NextStep::Restore)
 }

@@ -9,6 +9,7 @@ use rustc_hash::{FxHashMap, FxHashSet};
 use super::Planning;
 use super::members::ClustersByMember;
 use crate::addr::InstanceAddr;
+use crate::advice::help;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::Inputs;
@@ -107,10 +108,10 @@ fn with_replace_command(finding: Diagnostic, plan: &Plan) -> Diagnostic {
     let planned: FxHashSet<String> =
         plan.objects.iter().map(|object| object.addr.to_string()).collect();
     let are_planned = members.iter().all(|member| planned.contains(member));
-    let flags = plan.options.flags_to_replace(members, are_planned);
+    let command = plan.options.command_to_replace(members, are_planned);
     let replaced = plan.options.replace_and(members.clone());
-    let advice = finding.help.as_deref().unwrap_or_default();
-    let help = format!("{advice} Run:\n  quorate apply{flags}");
+    let advice = finding.help.clone().unwrap_or_default();
+    let help = help!("{} Run:\n  {}", advice, command);
     finding.help(help).next(NextStep::Replace { members: replaced })
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::Standing;
+use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
 use crate::quorum::{ClusterId, MemberKey};
 use crate::value::Text;
@@ -182,7 +183,7 @@ impl ClusterRecord {
              serve. The other members may still have the previous data, so no member will be \
              started or changed."
         );
-        let help = "To review and resume the restore, run: quorate restore";
+        let help = help!("To review and resume the restore, run: {}", Quorate::Restore);
         Some(Diagnostic::external("Unfinished restore", detail).help(help).next(NextStep::Restore))
     }
 }

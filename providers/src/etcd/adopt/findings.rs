@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use time::Duration;
 
@@ -150,8 +151,11 @@ impl RunningCluster {
         }
         let detail = "This cluster has no Quorate snapshot timer. Without a snapshot, it cannot \
                       be recovered if a majority of members lose their data.";
-        let help = "After adopting the cluster, run `quorate snapshot save` to save a snapshot, \
-                    and set `snapshots` in the module to schedule them.";
+        let help = help!(
+            "After adopting the cluster, run `{}` to save a snapshot, and set `snapshots` in the \
+             module to schedule them.",
+            Quorate::SnapshotSave
+        );
         Some(Diagnostic::warning("No scheduled snapshots found", detail).help(help))
     }
 

@@ -19,6 +19,7 @@ mod unsupported;
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, Fault, NextStep};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::MemberId;
@@ -83,7 +84,7 @@ pub async fn discover(
     if let Some(unstarted) = first.list.members.iter().find(|member| member.name.is_empty()) {
         let detail =
             format!("{} was added to the cluster but has never started.", unstarted.peer_url());
-        let advice = Advice::PossiblyLost(unstarted.id.to_string()).to_string();
+        let advice = Advice::PossiblyLost(unstarted.id.to_string()).help();
         let next = NextStep::RemoveMember { id: unstarted.id.to_string() };
         return Err(Box::new(refused("Member has never started", detail, advice).next(next)));
     }
@@ -152,7 +153,7 @@ async fn not_found(
         let help = format!("{name} is running. Add the SSH address of its host to the command.");
         return Box::new(refusal.help(help));
     }
-    let advice = Advice::PossiblyLost(id.to_string()).to_string();
+    let advice = Advice::PossiblyLost(id.to_string()).help();
     Box::new(refusal.help(advice).next(NextStep::RemoveMember { id: id.to_string() }))
 }
 
@@ -188,7 +189,7 @@ fn all<T>(results: Vec<Result<T, Box<Diagnostic>>>) -> Result<Vec<T>, Box<Diagno
     results.into_iter().collect()
 }
 
-fn refused(summary: &'static str, detail: String, help: impl Into<String>) -> Box<Diagnostic> {
+fn refused(summary: &'static str, detail: String, help: impl Into<Help>) -> Box<Diagnostic> {
     Box::new(Diagnostic::error(summary, detail).help(help))
 }
 
@@ -272,10 +273,10 @@ async fn probe_host(
         }
         (Err(why), _) | (_, Err(why)) => {
             let detail = format!("The member on {reached_at} {why}.");
-            let help = format!(
-                "Every member must respond before the cluster can be adopted. Run `quorate status \
-                 HOST` with that host to see why this one does not. To repair it, see \
-                 {REPAIR_GUIDE}."
+            let help = help!(
+                "Every member must respond before the cluster can be adopted. Run `{}` with that \
+                 host to see why this one does not. To repair it, see {REPAIR_GUIDE}.",
+                Quorate::Status.with(Argument::Host("HOST".into()))
             );
             Err(refused("Cannot read the member list", detail, help))
         }

@@ -38,7 +38,7 @@ pub(super) fn check_member(
                  configured to advertise {advertised}."
             );
             let advice =
-                Advice::PeerUrlMismatch(listed.id.to_string(), advertised.to_owned()).to_string();
+                Advice::PeerUrlMismatch(listed.id.to_string(), advertised.to_owned()).help();
             refused("Peer URL mismatch", detail, advice)
         }
         None => unsupported(reached_at, &why),
@@ -134,7 +134,7 @@ const SHARED: [Shared; 10] = [
 pub(super) fn check_all(members: &[RunningMember]) -> Result<(), Box<Diagnostic>> {
     let names: Vec<&str> = members.iter().map(|member| &*member.name).collect();
     if let Some(finding) = lint::member_names(&names).into_iter().next() {
-        return Err(refused(finding.summary, finding.detail, Advice::UnsupportedName.to_string()));
+        return Err(refused(finding.summary, finding.detail, Advice::UnsupportedName.help()));
     }
     let no_manifest = |member: &&RunningMember| member.is_pod() && member.text(MANIFEST).is_none();
     if let Some(member) = members.iter().find(no_manifest) {
@@ -257,12 +257,12 @@ mod tests {
         assert_eq!(check_member(&process, &listed("https://10.0.0.6:2380"), "h1"), Ok(()));
         let refusal = check_member(&process, &listed("http://localhost:2380"), "h1").unwrap_err();
         let command = "etcdctl member update 8e9e05c52164694d --peer-urls=https://10.0.0.6:2380";
-        assert!(refusal.help.as_ref().unwrap().contains(command), "{refusal:?}");
+        assert!(refusal.help.as_ref().unwrap().plain().contains(command), "{refusal:?}");
 
         let hostile = "--initial-advertise-peer-urls=https://$(reboot):2380";
         let process = Process::read(&format!("{GOOD}{hostile}\0"), "", GROUP).unwrap();
         let refusal = check_member(&process, &listed("http://localhost:2380"), "h1").unwrap_err();
-        assert!(!refusal.help.as_ref().unwrap().contains("reboot"), "{refusal:?}");
+        assert!(!refusal.help.as_ref().unwrap().plain().contains("reboot"), "{refusal:?}");
     }
 
     const UNIT: &str = "[Service]\nEnvironmentFile=/etc/etcd.env\nExecStart=/usr/bin/etcd $ARGS\n";

@@ -5,6 +5,7 @@
 
 use std::io::{self, Read};
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
@@ -73,8 +74,11 @@ impl Bucket {
             return None;
         }
         let detail = format!("The snapshots in {} are not encrypted for {first}.", self.url());
-        let help = "Add that key to `snapshots.s3.recipients`, or make sure that the owner of one of \
-                    them runs `quorate snapshot verify latest`.";
+        let help = help!(
+            "Add that key to `snapshots.s3.recipients`, or make sure that the owner of one of them \
+             runs `{}`.",
+            Quorate::SnapshotVerify.with("latest")
+        );
         Some(Diagnostic::warning("You cannot decrypt the backups", detail).help(help))
     }
 

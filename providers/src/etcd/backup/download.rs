@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use flate2::read::MultiGzDecoder;
 use quorate_engine::activity::Activity;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
 
@@ -111,7 +112,7 @@ pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
             "Free up space for the uncompressed snapshot in .quorate, in the working directory."
         }
-        _ => "Run `quorate snapshot list` to see the available snapshots.",
+        _ => help!("Run `{}` to see the available snapshots.", Quorate::SnapshotList),
     };
     let detail = format!("Downloading {source} failed: {error}. Nothing was changed.");
     Diagnostic::external("Cannot download snapshot", detail).help(help)
@@ -120,8 +121,10 @@ pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
 /// Returns the error for an object that is not as the snapshot job wrote it.
 pub fn corrupt(source: &SnapshotSource) -> Diagnostic {
     let detail = format!("{source} is truncated or has been modified. Nothing was changed.");
-    let help = "Choose another snapshot from `quorate snapshot list`, and check who can write to \
-                the bucket.";
+    let help = help!(
+        "Choose another snapshot from `{}`, and check who can write to the bucket.",
+        Quorate::SnapshotList
+    );
     Diagnostic::external("Corrupt snapshot", detail).help(help)
 }
 

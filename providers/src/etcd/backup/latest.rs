@@ -3,6 +3,7 @@
 //! Any writer of the bucket chooses the cluster ID, time and revision in an object's name. Such an
 //! object may make `latest` stop, but never displaces a snapshot of a cluster that the state knows.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::state::rfc3339;
@@ -85,9 +86,9 @@ impl<'a> Candidates<'a> {
             describe(chosen),
             describe(rival)
         );
-        let help = format!(
-            "{advice} the snapshot that you want instead of `latest`. `quorate snapshot list` \
-             shows all of them."
+        let help = help!(
+            "{advice} the snapshot that you want instead of `latest`. `{}` shows all of them.",
+            Quorate::SnapshotList
         );
         Err(Diagnostic::error("The latest snapshot is ambiguous", detail).help(help))
     }

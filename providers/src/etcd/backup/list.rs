@@ -1,6 +1,7 @@
 //! The snapshots on the hosts of a cluster. systemd records when the timer last fired and whether
 //! the scheduled snapshot succeeded.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
@@ -173,9 +174,10 @@ fn failure(missed: bool, timer: &str, service: &str) -> Option<&'static str> {
 
 fn failure_finding(host: &Host, unit: &str, why: &str) -> Diagnostic {
     let detail = format!("{host} is not saving its scheduled etcd snapshots: {why}.");
-    let help = format!(
+    let help = help!(
         "Check `journalctl -u {unit}.service` on that host. `systemctl start {unit}.service` saves \
-         a snapshot now, and `quorate apply` restarts a stopped timer."
+         a snapshot now, and `{}` restarts a stopped timer.",
+        Quorate::Apply
     );
     Diagnostic::finding("Scheduled snapshots are failing", detail).help(help)
 }

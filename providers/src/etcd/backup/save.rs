@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_engine::activity::Activity;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
@@ -132,7 +133,8 @@ fn save_error(source: &Source, why: &str) -> Box<Diagnostic> {
     let detail = format!(
         "The member at {endpoint}, queried from {host}, did not send a complete snapshot: {why}."
     );
-    let help = "No file was saved. Run `quorate status` to see which members are healthy.";
+    let help =
+        help!("No file was saved. Run `{}` to see which members are healthy.", Quorate::Status);
     Box::new(Diagnostic::external("Cannot save snapshot", detail).help(help))
 }
 

@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{Env, Refusal, Registry};
@@ -80,7 +81,8 @@ pub fn issue(
         issuer(cluster, &objects_of("pki_certificate"), &cas).ok_or_else(|| {
             let detail =
                 format!("The state contains no CA that signed the members of {}.", cluster.name);
-            let help = "Run `quorate apply` first, or issue the certificate with your own CA.";
+            let help =
+                help!("Run `{}` first, or issue the certificate with your own CA.", Quorate::Apply);
             Diagnostic::error("Cannot issue certificate", detail).help(help)
         })?;
     let names =

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use zeroize::Zeroizing;
 
@@ -90,7 +91,10 @@ pub fn export(snapshot: &OpenSnapshot, prefix: &[u8]) -> Result<PrefixExport, Di
     } else if export.leased > 0 {
         ("only keys with a lease", "Their clients write them again when they reconnect.")
     } else {
-        ("no keys", "Run `quorate snapshot show` with this snapshot to see its prefixes.")
+        (
+            "no keys",
+            help!("Run `{}` with this snapshot to see its prefixes.", Quorate::SnapshotShow),
+        )
     };
     let detail = format!("{} has {why} under \"{}\".", snapshot.name, escaped(prefix));
     Err(Diagnostic::error("Nothing to export", detail).help(help))

@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::observe::join_all;
 use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::Value;
@@ -19,7 +20,11 @@ use crate::pki::{Ca, RenewalWindow};
 
 /// No certificate is reported earlier than this, however long its lifetime is.
 const DAYS_LEFT: i64 = 14;
-const RENEW: &str = "Run `quorate apply` to renew it, and schedule that.";
+
+fn renew_help() -> Help {
+help!("Run `{}` to renew it, and schedule that.", Quorate::Apply)
+}
+
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
 /// renewed them. The error says why a certificate cannot be read.
@@ -91,7 +96,7 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
         let left = age(not_after - view.now);
         let detail = format!("{path} of {owner} expires in {left}. Connections will then fail.");
         let by_hand = format!("Renew it as {REPAIR_GUIDE} describes.");
-        Some(Problem::new("Certificate expires soon", detail, RENEW).without_state(by_hand))
+        Some(Problem::new("Certificate expires soon", detail, renew_help()).without_state(by_hand))
     };
     let mut problems = view.each_host(|observed| {
         let earliest = observed.certificates.iter().min_by_key(|expiry| expiry.not_after)?;
@@ -122,10 +127,11 @@ pub(super) fn clients_expiring(view: &View<'_>) -> Vec<Problem> {
             continue;
         };
         let detail = format!("The certificate of the client {name} {event}.");
-        let help = format!(
-            "No apply renews it. Run `quorate cert issue {name}` with the options that it was \
-             issued with and a new -out=DIR, and install the result. If the client no longer \
-             exists, add {serial:?} to revoked_serials."
+        let help = help!(
+            "No apply renews it. Run `{}` with the options that it was issued with and a new \
+             -out=DIR, and install the result. If the client no longer exists, add {serial:?} to \
+             revoked_serials.",
+            Quorate::CertIssue.with(name.to_string())
         );
         problems.push(Problem::new(summary, detail, help));
     }
@@ -139,7 +145,7 @@ pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
             && *not_after < view.now
         {
             let detail = format!("{path} of {host} has expired.");
-            problems.push(Problem::new("API server certificate expired", detail, RENEW));
+            problems.push(Problem::new("API server certificate expired", detail, renew_help()));
         }
     }
     problems

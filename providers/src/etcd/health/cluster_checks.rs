@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{self, ClusterRecord, Standing};
 use quorate_engine::value::Value;
@@ -62,7 +63,10 @@ fn unhealthy_members_of(view: &View<'_>, object: &Value) -> Option<Problem> {
         rows.push(format!("{} {why}.", member.name));
     }
     let witness = witness?;
-    let help = "Run `quorate status` for details. A member that just started needs a few seconds.";
+    let help = help!(
+        "Run `{}` for details. A member that just started needs a few seconds.",
+        Quorate::Status
+    );
     Some(Problem::new("Unhealthy members", rows.join("\n"), help).seen_by(witness))
 }
 
@@ -125,8 +129,11 @@ pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
             "The cluster is at revision {current}, but the state has recorded revision {recorded}. \
              Its data was lost or replaced outside Quorate, and watches can miss changes."
         );
-        let help = "Check that the data disks are mounted. To continue from a snapshot with a \
-                    higher revision, run `quorate restore FILE`.";
+        let help = help!(
+            "Check that the data disks are mounted. To continue from a snapshot with a higher \
+             revision, run `{}`.",
+            Quorate::Restore.with("FILE")
+        );
         Some(Problem::new("The revision went backwards", detail, help).seen_by(witness))
     };
     view.recorded.iter().filter_map(problem).collect()
@@ -143,7 +150,7 @@ pub(super) fn member_never_started(observed: &Observation, _: &Status) -> Vec<Pr
         };
         let detail = format!("Member {id} at {url} is listed but has never started. {consequence}");
         let advice = Advice::NeverStarted(id.to_string());
-        Problem::new("Member was added but never started", detail, advice.to_string())
+        Problem::new("Member was added but never started", detail, advice.help())
             .without_state(advice.without_state())
     };
     let listed = observed.state.api.list.iter().flat_map(|list| &list.members);
@@ -164,8 +171,11 @@ pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
         let target = statuses.filter(runs_newer_than_target).find_map(Status::downgrade)?;
         let detail =
             format!("The cluster is being downgraded to etcd {target}, so no member can join.");
-        let help = "Run `quorate apply`. It finishes the downgrade if that version is configured, \
-                    and cancels it otherwise. Members in `keep_existing_config` hold it up.";
+        let help = help!(
+            "Run `{}`. It finishes the downgrade if that version is configured, and cancels it \
+             otherwise. Members in `keep_existing_config` hold it up.",
+            Quorate::Apply
+        );
         let by_hand = "Restart the remaining members on that version, one at a time. If none runs \
                        it yet, you can run `etcdctl downgrade cancel` instead.";
         Some(Problem::new("Downgrade in progress", detail, help).without_state(by_hand))
@@ -196,7 +206,7 @@ pub(super) fn restore_unproven(view: &View<'_>) -> Vec<Problem> {
         Some(Problem::new(
             "Backups are not proven",
             detail,
-            "Run `quorate snapshot verify latest`.",
+            help!("Run `{}`.", Quorate::SnapshotVerify.with("latest")),
         ))
     };
     view.clusters.iter().filter_map(problem).collect()
@@ -211,8 +221,11 @@ pub(super) fn predates_restore(view: &View<'_>) -> Vec<Problem> {
              before it. The restored cluster is {}.",
             recorded_id(witness)
         );
-        let help = "Keep clients away from these members. Start the restored members, then run \
-                    `quorate restore` to join these members to the restored cluster.";
+        let help = help!(
+            "Keep clients away from these members. Start the restored members, then run `{}` to \
+             join these members to the restored cluster.",
+            Quorate::Restore
+        );
         let problem = Problem::new("Members predate the last restore", detail, help);
         problems.push(problem.seen_by(witness));
     }
@@ -229,9 +242,13 @@ pub(super) fn foreign_cluster(view: &View<'_>) -> Vec<Problem> {
              removed.",
             recorded_id(witness)
         );
-        let help = "Use the newest state. If this is the newest and the cluster has the right \
-                    data, run `quorate snapshot save FILE` and `quorate restore FILE`. If it has \
-                    the wrong data, stop its members, and run `quorate plan`.";
+        let help = help!(
+            "Use the newest state. If this is the newest and the cluster has the right data, run \
+             `{}` and `{}`. If it has the wrong data, stop its members, and run `{}`.",
+            Quorate::SnapshotSave.with("FILE"),
+            Quorate::Restore.with("FILE"),
+            Quorate::Plan
+        );
         let problem = Problem::new("Cluster is not the one in the state", detail, help);
         problems.push(problem.seen_by(witness));
     }
@@ -266,8 +283,11 @@ pub(super) fn split_brain(clusters: &[ClusterStatus]) -> Option<Problem> {
     let detail = format!(
         "Clusters {id} and {other_id} list the same client URLs. Clients may be writing to both."
     );
-    let help = "Run `quorate restore` to see each cluster's revision and, once you approve, \
-                reunite the members. No other command changes them until then.";
+    let help = help!(
+        "Run `{}` to see each cluster's revision and, once you approve, reunite the members. No \
+         other command changes them until then.",
+        Quorate::Restore
+    );
     Some(Problem::new("Split brain detected", detail, help))
 }
 
@@ -312,7 +332,8 @@ pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> 
         .unwrap_or_default();
     let finding = |name: &String| {
         let detail = format!("{name} is configured, but it is not a member of cluster {id}.");
-        let help = "Run `quorate plan` to see how it is added, or remove it from `members`.";
+        let help =
+            help!("Run `{}` to see how it is added, or remove it from `members`.", Quorate::Plan);
         Problem::new("Member is missing", detail, help).of(name)
     };
     let is_missing = |name: &&String| cluster.members.iter().all(|member| member.name != **name);

@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look, Query, Reply};
@@ -14,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberHost, MemberStatus};
-use crate::advice::UPGRADE_BY_HAND;
+use crate::advice::upgrade_by_hand;
 use crate::etcd::spec::lint;
 use crate::etcd_api::metrics::{Metrics, Period};
 use crate::units::size;
@@ -359,15 +360,25 @@ impl ClusterMetrics<'_> {
             size(db_size.saturating_sub(*db_size_in_use))
         );
         let help = if (*db_size_in_use as f64) < NEARLY_FULL * quota as f64 {
-            "Run `quorate defrag -threshold=0`. To see what fills the rest, run `quorate snapshot \
-             show`."
+            help!(
+                "Run `{}`. To see what fills the rest, run `{}`.",
+                Quorate::Defrag.with("-threshold=0"),
+                Quorate::SnapshotShow
+            )
         } else {
-            "That is not enough. To see whether old revisions or live keys fill the database, and \
-             what to do, run `quorate snapshot show`."
+            help!(
+                "That is not enough. To see whether old revisions or live keys fill the database, \
+                 and what to do, run `{}`.",
+                Quorate::SnapshotShow
+            )
         };
-        let by_hand = "To see what fills it, run `quorate snapshot save -host=HOST FILE` and \
-                       `quorate snapshot show FILE`. After `quorate adopt HOST`, Quorate can \
-                       compact and defragment it.";
+        let by_hand = help!(
+            "To see what fills it, run `{}` and `{}`. After `{}`, Quorate can compact and \
+             defragment it.",
+            Quorate::SnapshotSave.with(Argument::Host("HOST".into())).with("FILE"),
+            Quorate::SnapshotShow.with("FILE"),
+            Quorate::Adopt.with("HOST")
+        );
         Some(Problem::new("Database nearly full", detail, help).without_state(by_hand).of(name))
     }
 
@@ -407,7 +418,7 @@ impl ClusterMetrics<'_> {
         let help = "Set a newer patch release and apply. The members restart one at a time.";
         Some(
             Problem::new(unsafe_release.summary, detail, help)
-                .without_state(UPGRADE_BY_HAND)
+                .without_state(upgrade_by_hand())
                 .of(name),
         )
     }

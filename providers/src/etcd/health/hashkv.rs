@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, Reply};
 
@@ -66,13 +67,13 @@ impl Hashes {
         }
         let error = self.comparison.mismatch(&self.addrs);
         let minority = self.comparison.minority();
-        let mut help = String::new();
+        let mut help = Help::default();
         // etcd's startup check stops the member that starts, even if its peer has the wrong data.
         if let Some(good) = &self.stopped
             && self.comparison.confirmed(good).is_some()
         {
             let bad = minority.join(", ");
-            help = format!(
+            help = help!(
                 "First stop etcd on {bad}, so that {good} can start. Writes may pause until it \
                  has. "
             );
@@ -80,9 +81,9 @@ impl Hashes {
         // The advice is also part of `snapshot save -host`, which runs no list of checks.
         let lacks_state = self.addrs.is_empty();
         if lacks_state {
-            help += &by_hand(&minority);
+            help += by_hand(&minority);
         } else {
-            help.extend(error.help);
+            help += error.help.unwrap_or_default();
         }
         let problem = Problem::new(error.summary, error.detail, help);
         Some(if let [only] = &minority[..] { problem.of(only) } else { problem })
@@ -96,12 +97,13 @@ impl Hashes {
 }
 
 /// Returns the advice about differing data for an operator who has no state.
-fn by_hand(minority: &[String]) -> String {
+fn by_hand(minority: &[String]) -> Help {
     if minority.is_empty() {
-        return format!(
+        return help!(
             "No majority shows which data is right. Delete no data. Start all members, and run \
-             `quorate status -hashkv HOST`. If it names none but you know which member is right, \
-             restart from that one, as {REPAIR_GUIDE} describes."
+             `{}`. If it names none but you know which member is right, restart from that one, as \
+             {REPAIR_GUIDE} describes.",
+            Quorate::Status.with("-hashkv").with(Argument::Host("HOST".into()))
         );
     }
     format!("Remove {} from the cluster, as {REPAIR_GUIDE} describes.", minority.join(", "))

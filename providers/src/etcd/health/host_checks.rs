@@ -1,6 +1,7 @@
 //! The checks of a member's own host: its disks, its data and its files.
 
-use quorate_engine::addr::{ModuleInstance, shell_quoted};
+use quorate_engine::addr::ModuleInstance;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::lost_host::Remains;
 use quorate_engine::world::{Disk, Reply};
@@ -83,7 +84,7 @@ pub(super) fn wrong_owner(observed: &Observation) -> Option<Problem> {
     let wal_dir = wal_dir.as_deref().filter(|dir| below(dir, data_dir).is_none());
     let chown = sh::join(["chown", "-hR", user, data_dir].into_iter().chain(wal_dir));
     let help =
-        format!("Keep the data. Run this as root on {host}, then `quorate apply`:\n  {chown}");
+        help!("Keep the data. Run this as root on {host}, then `{}`:\n  {chown}", Quorate::Apply);
     Some(Problem::new("Data has the wrong owner", detail, help))
 }
 
@@ -95,7 +96,7 @@ pub(super) fn mount_missing(observed: &Observation) -> Option<Problem> {
         format!("The member data belongs on {path}, which is not mounted on the host of {name}.");
     let summary = "Data mount is missing";
     if observed.state.has_data {
-        let help = format!(
+        let help = help!(
             "Mount it, or remove it from /etc/fstab if it is no longer used. If {name} has run \
              without it, the data on that disk is outdated, which Quorate cannot detect after the \
              mount. In that case, rebuild the member once the others are healthy{}",
@@ -103,8 +104,11 @@ pub(super) fn mount_missing(observed: &Observation) -> Option<Problem> {
         );
         return Some(Problem::new(summary, detail, help));
     }
-    let help = "Mount the file system, then run `quorate apply` to start the member. Do not \
-                replace the member unless the disk is permanently lost.";
+    let help = help!(
+        "Mount the file system, then run `{}` to start the member. Do not replace the member \
+         unless the disk is permanently lost.",
+        Quorate::Apply
+    );
     let by_hand = "Mount the file system, and only then start etcd. Do not remove the member \
                    unless the disk is permanently lost.";
     Some(Problem::new(summary, detail, help).without_state(by_hand))
@@ -127,7 +131,8 @@ pub(super) fn data_missing(view: &View<'_>) -> Vec<Problem> {
         let MemberHost { name, host, data_dir, .. } = &observed.member;
         let detail =
             format!("{name} cannot start, because {data_dir} on {host} has no member data.");
-        let help = "Run `quorate apply` to rebuild the member from the data of its peers.";
+        let help =
+            help!("Run `{}` to rebuild the member from the data of its peers.", Quorate::Apply);
         Some(Problem::new("Member data is missing", detail, help))
     })
 }
@@ -142,8 +147,11 @@ pub(super) fn no_bootstrap_guard(observed: &Observation) -> Option<Problem> {
     }
     let name = &observed.member.name;
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
-    let help = "Run `quorate apply` to add the guard. A member in `keep_existing_config` has to be \
-                removed from that list first.";
+    let help = help!(
+        "Run `{}` to add the guard. A member in `keep_existing_config` has to be removed from that \
+         list first.",
+        Quorate::Apply
+    );
     Some(Problem::new("No bootstrap guard", detail, help))
 }
 
@@ -157,12 +165,16 @@ pub(super) fn former_member_serving(returned: &Returned<'_>) -> Option<Problem> 
     let detail = format!("The member on {host} was removed, but serves a second cluster at {url}.");
     let found = Diagnostic::warning("Split brain detected", detail);
     let found = if returned.accepts_ssh {
-        found.next(NextStep::Restore).help(
-            "Run `quorate restore` while the configured members serve. It saves a snapshot of the \
-             second cluster and, once you approve, stops it. Otherwise, power that host off.",
-        )
+        found.next(NextStep::Restore).help(help!(
+            "Run `{}` while the configured members serve. It saves a snapshot of the second \
+             cluster and, once you approve, stops it. Otherwise, power that host off.",
+            Quorate::Restore
+        ))
     } else {
-        found.help("Power that host off, or repair SSH access to it and run `quorate restore`.")
+        found.help(help!(
+            "Power that host off, or repair SSH access to it and run `{}`.",
+            Quorate::Restore
+        ))
     };
     Some(Problem { witness: Some(member.addr.clone()), ..found.into() })
 }
@@ -171,11 +183,11 @@ pub(super) fn former_member_returned(returned: &Returned<'_>) -> Option<Problem>
     let member = &returned.member;
     let (key, _) = member.addr.split_lost_host()?;
     let help = match returned.remains {
-        Remains::Idle => "Run `quorate apply` to stop that member and rename its data.".to_owned(),
-        Remains::Unknown => format!(
+        Remains::Idle => help!("Run `{}` to stop that member and rename its data.", Quorate::Apply),
+        Remains::Unknown => help!(
             "Quorate cannot confirm the identity and condition of its etcd, and leaves it alone. \
-             Wipe the host unless it is in use. To forget it:\n  quorate state rm {}",
-            shell_quoted(ModuleInstance::lost_host(key))
+             Wipe the host unless it is in use. To forget it:\n  {}",
+            Quorate::StateRm.with(Argument::Address(ModuleInstance::lost_host(key).to_string()))
         ),
         Remains::Nothing | Remains::Foreign | Remains::Serving => return None,
     };
@@ -195,5 +207,9 @@ pub(super) fn firewall_stopped(observed: &Observation) -> Option<Problem> {
         "{unit} on {} is {}, so etcd's ports may be open.",
         observed.member.host, state.active
     );
-    Some(Problem::new("Firewall is stopped", detail, "Run `quorate apply` to start it."))
+    Some(Problem::new(
+        "Firewall is stopped",
+        detail,
+        help!("Run `{}` to start it.", Quorate::Apply),
+    ))
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use time::Duration;
 
 use super::diagnosis::{DAY, age};
@@ -93,16 +94,21 @@ fn are_other_api_servers_off(cluster: &Kubernetes, node: &Node) -> bool {
     !others.is_empty() && others.iter().all(|other| other.report.is_err())
 }
 
-fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate) -> String {
+fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate) -> Help {
     match certificate.file.renewal {
         // The last API server that responds is not restarted.
         Renewal::Kubeadm if cluster.is_managed && are_other_api_servers_off(cluster, node) => {
-            "Bring another control plane node back, or remove the unreachable ones from `nodes`. \
-             Then `quorate apply` renews them."
-                .to_owned()
+            help!(
+                "Bring another control plane node back, or remove the unreachable ones from \
+                 `nodes`. Then `{}` renews them.",
+                Quorate::Apply.scope(Scope::AsWritten)
+            )
         }
         Renewal::Kubeadm if cluster.is_managed => {
-            "`quorate apply` renews them, also with -renew-only. Schedule that weekly.".to_owned()
+            help!(
+                "`{}` renews them, also with -renew-only. Schedule that weekly.",
+                Quorate::Apply.scope(Scope::AsWritten)
+            )
         }
         // The components read their certificates at startup, and the kubelet starts them again.
         Renewal::Kubeadm => "Run this as root on one node at a time. It restarts the node's API \
@@ -127,9 +133,11 @@ fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate)
             name = node.name,
             path = certificate.file.path,
         ),
-        Renewal::Manual => "Follow \"Manual Rotation of CA Certificates\" in the Kubernetes \
-                            documentation, and then run `quorate apply`."
-            .to_owned(),
+        Renewal::Manual => help!(
+            "Follow \"Manual Rotation of CA Certificates\" in the Kubernetes documentation, and \
+             then run `{}`.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        ),
     }
 }
 
@@ -137,8 +145,11 @@ pub(super) fn api_server_not_ready(view: &View<'_>) -> Vec<Problem> {
     let problem = |node: &Node| {
         let Readiness::NotReady(why) = node.api_server()? else { return None };
         let detail = format!("The API server of {} is not ready: {why}.", node.name);
-        let help = "If etcd is healthy, check `journalctl -u kubelet` and \
-                    /var/log/pods/kube-system_kube-apiserver-* on the node, and run `quorate plan`.";
+        let help = help!(
+            "If etcd is healthy, check `journalctl -u kubelet` and \
+             /var/log/pods/kube-system_kube-apiserver-* on the node, and run `{}`.",
+            Quorate::Plan.scope(Scope::AsWritten)
+        );
         Some(Problem::new("API server not ready", detail, help))
     };
     view.kubernetes.iter().flat_map(|cluster| &cluster.nodes).filter_map(problem).collect()

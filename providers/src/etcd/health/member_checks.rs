@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::world::{EndedRun, Ending, Firewall, Query, Stall};
 
@@ -145,24 +146,22 @@ fn exited(evidence: &Evidence<'_>) -> Problem {
     let member = &evidence.observed.member;
     let ending = evidence.decisive_run().map(|run| &run.ending);
     let how = ending.map_or_else(|| "is no longer running".to_owned(), describe);
-    let problem = |help: String| {
+    let problem = |help: Help| {
         Problem::new("etcd member has exited", format!("{} {how}.", member.name), help)
     };
     match &evidence.exit_log {
         Some((_, Some(advice @ Advice::DamagedData))) => {
-            problem(format!("{advice}{}", rebuild_command(member.addr.as_ref())))
+            problem(advice.help() + rebuild_command(member.addr.as_ref()))
                 .without_state(advice.without_state())
         }
-        Some((_, Some(advice))) => {
-            problem(advice.to_string()).without_state(advice.without_state())
-        }
+        Some((_, Some(advice))) => problem(advice.help()).without_state(advice.without_state()),
         Some((quote, None)) if quote.is_port_in_use => problem(format!(
             "Stop the process that listens on that port. `ss -tlnp` on {} names it.",
             member.host
         )),
         _ => {
             let log = read_log(member);
-            problem(format!("Fix the cause, and run `quorate apply`. {log}")).without_state(
+            problem(help!("Fix the cause, and run `{}`. {log}", Quorate::Apply)).without_state(
                 format!("Fix the cause, and start etcd unless its data is missing. {log}"),
             )
         }
@@ -192,11 +191,12 @@ fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Problem {
     }
     let are_peers_known_to_run = links.iter().any(|(_, peer)| peer.is_some());
     let mut help = if are_peers_known_to_run {
-        format!("Open port {port} between the members.")
+        help!("Open port {port} between the members.")
     } else {
-        format!(
-            "Those members or their hosts may be down. Check each with `quorate status HOST`. If \
-             they run, open port {port} between the members."
+        help!(
+            "Those members or their hosts may be down. Check each with `{}`. If they run, open \
+             port {port} between the members.",
+            Quorate::Status.with(Argument::Host("HOST".into()))
         )
     };
     if are_peers_known_to_run && commands.is_empty() {
@@ -220,9 +220,10 @@ fn peer_handshake(evidence: &Evidence<'_>) -> Problem {
     let name = &evidence.observed.member.name;
     let other_causes = "check the hosts' clocks, and that the member connects from an address in \
                         its peer certificate. The peer logs the reason as `rejected connection`.";
-    let help = format!(
-        "Run `quorate apply`, which replaces expired or changed certificates. If it has no \
-         changes, {other_causes}"
+    let help = help!(
+        "Run `{}`, which replaces expired or changed certificates. If it has no changes, \
+         {other_causes}",
+        Quorate::Apply
     );
     let by_hand = format!(
         "Renew any expired certificate as {REPAIR_GUIDE} describes. Otherwise, {other_causes}"
@@ -241,8 +242,9 @@ fn not_identified(evidence: &Evidence<'_>) -> Problem {
         Ok(()) => format!("{name} responds on its own host, but is not healthy in its cluster."),
     };
     let log = read_log(member);
-    let help = format!(
-        "Fix any other finding first. `quorate apply` starts a member that was stopped. {log}"
+    let help = help!(
+        "Fix any other finding first. `{}` starts a member that was stopped. {log}",
+        Quorate::Apply
     );
     let by_hand = format!(
         "Fix any other finding first. Start a member that was stopped, unless its data is \
@@ -327,10 +329,11 @@ pub(super) fn unknown_data(view: &View<'_>) -> Vec<Problem> {
             "{name} does not respond, and {data_dir} on {host} has {what}. The state records \
              cluster {recorded}."
         );
-        let help = format!(
-            "Check that the state is the newest, and that the right disk is mounted. `quorate \
-             plan` names the ways to keep that data. To set it aside while the other members are \
-             healthy, rebuild the member{}",
+        let help = help!(
+            "Check that the state is the newest, and that the right disk is mounted. `{}` names \
+             the ways to keep that data. To set it aside while the other members are healthy, \
+             rebuild the member{}",
+            Quorate::Plan,
             rebuild_command(addr.as_ref())
         );
         Some(Problem::new("Member may have the data of another cluster", detail, help).of(name))

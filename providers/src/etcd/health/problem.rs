@@ -1,6 +1,7 @@
 //! What a check reports.
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 
 use super::status::MemberHost;
@@ -15,7 +16,7 @@ pub(super) struct Problem {
     pub witness: Option<InstanceAddr>,
     pub diagnostic: Diagnostic,
     /// The advice of `status HOST`, if that of the diagnostic needs a configuration or a state.
-    pub help_without_state: Option<String>,
+    pub help_without_state: Option<Help>,
 }
 
 impl From<Diagnostic> for Problem {
@@ -25,12 +26,12 @@ impl From<Diagnostic> for Problem {
 }
 
 impl Problem {
-    pub fn new(summary: &'static str, detail: String, help: impl Into<String>) -> Problem {
+    pub fn new(summary: &'static str, detail: String, help: impl Into<Help>) -> Problem {
         Diagnostic::warning(summary, detail).help(help).into()
     }
 
     /// Sets the advice for an operator who has no configuration and no state.
-    pub fn without_state(self, help: impl Into<String>) -> Problem {
+    pub fn without_state(self, help: impl Into<Help>) -> Problem {
         Problem { help_without_state: Some(help.into()), ..self }
     }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
@@ -21,12 +22,25 @@ const ELECTION: Duration = Duration::from_secs(3);
 
 const LOST: &str = "No reachable member has quorum";
 const UNCONFIRMED: &str = "Quorum cannot be confirmed";
-const REGAIN_QUORUM: &str = "Bring the hosts back with their data disks mounted, check that they \
-    can reach each other, and run `quorate apply` to start their members. `quorate status` says \
-    why a member is down. If a majority is permanently lost, run `quorate restore` to recover the \
-    cluster from the remaining members.";
-const RESTORE_SNAPSHOT: &str = "Check that these are the right hosts, with their disks mounted. If \
-    the data is lost, run `quorate restore latest`, or pass a snapshot in place of `latest`.";
+
+fn regain_quorum_help() -> Help {
+    help!(
+        "Bring the hosts back with their data disks mounted, check that they can reach each other, \
+         and run `{}` to start their members. `{}` says why a member is down. If a majority is \
+         permanently lost, run `{}` to recover the cluster from the remaining members.",
+        Quorate::Apply,
+        Quorate::Status,
+        Quorate::Restore
+    )
+}
+
+fn restore_snapshot_help() -> Help {
+    help!(
+        "Check that these are the right hosts, with their disks mounted. If the data is lost, run \
+         `{}`, or pass a snapshot in place of `latest`.",
+        Quorate::Restore.with("latest")
+    )
+}
 
 /// Observes the members for a plan, which must not fail because of an election. Skips the hosts
 /// that have `failed`.
@@ -143,7 +157,7 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     // has any.
     let observations = members.iter().filter_map(|member| view.observation(member));
     let without_data = observations.filter(|observed| observed.has_lost_data()).count();
-    let help = if without_data >= size { RESTORE_SNAPSHOT } else { REGAIN_QUORUM };
+    let help = if without_data >= size { restore_snapshot_help() } else { regain_quorum_help() };
     let detail = format!("None of these members is known to accept writes:{}", rows.concat());
     Some(Problem::new(LOST, detail, help).of_kind(ErrorKind::NoQuorum).seen_by(witness))
 }
@@ -192,7 +206,8 @@ fn unconfirmed(view: &View<'_>, members: &[&MemberHost]) -> Option<Problem> {
         rows += &format!("\n  - {}: {why}", member.name);
     }
     let detail = format!("None of these members is known to accept writes:{rows}");
-    let help = "Do not delete any data. `quorate status` has a finding for each member.";
+    let help =
+        help!("Do not delete any data. `{}` has a finding for each member.", Quorate::Status);
     Some(Problem::new(UNCONFIRMED, detail, help).of_kind(ErrorKind::NoQuorum))
 }
 

@@ -10,7 +10,7 @@ use quorate_engine::state::rfc3339;
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
 use super::view::View;
-use crate::advice::UPGRADE_BY_HAND;
+use crate::advice::upgrade_by_hand;
 use crate::etcd::resource::cluster::ClusterAttrs;
 use crate::etcd::spec::version::EtcdVersion;
 use crate::lint::Finding;
@@ -28,7 +28,7 @@ pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>
         let mut versions = cluster.members.iter().filter_map(|member| member.version.parse().ok());
         versions.find_map(|version| lint(&version)).as_ref().map(crate::lint::diagnostic)
     });
-    problems.into_iter().map(|problem| problem.without_state(UPGRADE_BY_HAND)).collect()
+    problems.into_iter().map(|problem| problem.without_state(upgrade_by_hand())).collect()
 }
 
 /// Without this, the absence of advisories would look like good news for ever.

@@ -1,6 +1,7 @@
 //! Finds the members that run but could not start again: all of them for `status`, and for a plan
 //! those that it would stop.
 
+use quorate_engine::advice::help;
 use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
@@ -177,7 +178,7 @@ impl PlannedStop {
         }
         let mut refusal = startup::refusal(&self.name, &self.host, &obstacles);
         // The refusal blocks the whole plan, which may also start a member that is down.
-        refusal.help.get_or_insert_default().push_str(
+        *refusal.help.get_or_insert_default() += help!(
             "\nTo apply other changes first, name them with `-target`. If the host is beyond \
              repair, remove its member from the configuration.",
         );

@@ -1,5 +1,6 @@
 //! Gathers the inputs of the decision table: cluster status, host state and configuration diff.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::quorum::{ClusterCondition, Member, MemberIds, ObservedMember, ProbeResult};
@@ -227,8 +228,11 @@ impl<'r> MemberPlan<'r> {
         }
         let name = &self.member.name;
         let detail = format!("{name} has no data, and cannot rejoin until the cluster has quorum.");
-        let help = "Start the members that have data. If they cannot form a quorum, run `quorate \
-                    restore` to recover the cluster from them. It asks for approval first.";
+        let help = help!(
+            "Start the members that have data. If they cannot form a quorum, run `{}` to recover \
+             the cluster from them. It asks for approval first.",
+            Quorate::Restore
+        );
         Some(Diagnostic::warning("Member lost its data", detail).help(help).next(NextStep::Restore))
     }
 

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind, ObservedCluster,
@@ -30,8 +31,13 @@ use crate::etcd_api::membership::Change;
 use crate::etcd_api::safeguard::CompareData;
 
 /// The advice if the other members have quorum, but accept no request.
-const OTHERS_UNAVAILABLE: &str = "If their certificates have expired, run `quorate apply \
-    -renew-only` first. Otherwise, `quorate status` shows the cause.";
+fn others_unavailable_help() -> Help {
+    help!(
+        "If their certificates have expired, run `{}` first. Otherwise, `{}` shows the cause.",
+        Quorate::Apply.with(Argument::RenewOnly),
+        Quorate::Status
+    )
+}
 
 /// How a member first starts.
 pub(crate) struct FirstStart {
@@ -540,9 +546,9 @@ fn cannot_leave(name: &str, running: &Cluster) -> Diagnostic {
     );
     let refused = Diagnostic::error("Cannot remove member", detail);
     if running.voters_up() < running.quorum() {
-        return refused.help(regain_quorum(running).to_string()).next(NextStep::Restore);
+        return refused.help(regain_quorum(running).help()).next(NextStep::Restore);
     }
-    refused.help(OTHERS_UNAVAILABLE).next(NextStep::Renew)
+    refused.help(others_unavailable_help()).next(NextStep::Renew)
 }
 
 /// Returns the advice for a cluster without quorum.
@@ -576,7 +582,7 @@ fn learner_conflict(name: &str, learner: &Member) -> Refusal {
          configuration. Nothing was changed."
     );
     let advice = Advice::UnknownLearner(id.to_string());
-    Diagnostic::error("Cluster already has a learner", detail).help(advice.to_string()).into()
+    Diagnostic::error("Cluster already has a learner", detail).help(advice.help()).into()
 }
 
 /// Returns the client URLs of all current and planned members.
@@ -615,7 +621,7 @@ pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
             running.voters(),
             running.quorum()
         );
-        let help = regain_quorum(running).to_string();
+        let help = regain_quorum(running).help();
         let refused = Diagnostic::error("The cluster has no quorum", detail).help(help);
         return refused.next(NextStep::Restore).into();
     }
@@ -627,7 +633,7 @@ pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
              Nothing was changed."
         );
         let refused = Diagnostic::error("No other member is available", detail);
-        return refused.help(OTHERS_UNAVAILABLE).next(NextStep::Renew).into();
+        return refused.help(others_unavailable_help()).next(NextStep::Renew).into();
     }
     // There is quorum, yet no other member is available, so this one is the whole cluster.
     let last = UnsafeChange::LastMember { member: name.into() };
@@ -653,29 +659,39 @@ pub(crate) fn cannot_update_peer_url(
     );
     let client_urls = old_client_url.into_iter().map(str::to_owned).collect();
     Diagnostic::error("Cannot update the peer URL", detail)
-        .help(Advice::AddressesChanged.to_string())
+        .help(Advice::AddressesChanged.help())
         .next(NextStep::KeepMember { client_urls })
         .into()
 }
 
 /// Returns help and a next step for a running member that does not return the member list.
-fn member_list_help(kind: FailureKind) -> (&'static str, Option<NextStep>) {
+fn member_list_help(kind: FailureKind) -> (Help, Option<NextStep>) {
     if kind == FailureKind::AccessDenied {
-        return ("Run `quorate status` for the commands that grant Quorate access to etcd.", None);
+        return (
+            help!("Run `{}` for the commands that grant Quorate access to etcd.", Quorate::Status),
+            None,
+        );
     }
     if kind.is_certificate_error() {
         return (
-            "If certificates have expired, run `quorate apply -renew-only` first. It renews the \
-             certificates in use and changes nothing else. If none has expired, the members trust \
-             a CA that is not in this state: restore the state that contains it.",
+            help!(
+                "If certificates have expired, run `{}` first. It renews the certificates in use \
+                 and changes nothing else. If none has expired, the members trust a CA that is not \
+                 in this state: restore the state that contains it.",
+                Quorate::Apply.with(Argument::RenewOnly)
+            ),
             Some(NextStep::Renew),
         );
     }
     (
-        "If the member has just started or its host is busy, wait a few seconds and plan again. A \
-         slow member still votes, so restart it only if `quorate status` shows quorum without it. \
-         Otherwise, the member and its certificates may belong to another state: restore that \
-         state, or adopt the cluster with `quorate adopt HOST` in an empty directory.",
+        help!(
+            "If the member has just started or its host is busy, wait a few seconds and plan \
+             again. A slow member still votes, so restart it only if `{}` shows quorum without it. \
+             Otherwise, the member and its certificates may belong to another state: restore that \
+             state, or adopt the cluster with `{}` in an empty directory.",
+            Quorate::Status,
+            Quorate::Adopt.with("HOST")
+        ),
         Some(NextStep::RestoreState),
     )
 }
@@ -717,18 +733,26 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
         ),
         ClusterCondition::Down(names) => (
             format!("there is cluster data on {}, but no member is reachable", names.join(", ")),
-            "Start these members first; `quorate status` shows the errors that they logged. Do not \
-             delete their data: it is the cluster's data. If `quorate restore` was interrupted, \
-             run it again. If a majority is permanently lost, `quorate restore` recovers the \
-             cluster from the surviving members.",
+            help!(
+                "Start these members first; `{}` shows the errors that they logged. Do not delete \
+                 their data: it is the cluster's data. If `{}` was interrupted, run it again. If a \
+                 majority is permanently lost, `{}` recovers the cluster from the surviving \
+                 members.",
+                Quorate::Status,
+                Quorate::Restore,
+                Quorate::Restore
+            ),
         ),
         ClusterCondition::SplitBrain(clusters) => {
             let memberships: Vec<_> =
                 clusters.iter().map(|(name, id)| format!("{name} to {id}")).collect();
             (
                 format!("the members belong to different clusters: {}", memberships.join(", ")),
-                "Run `quorate restore` to see each cluster's revision and, once you approve, \
-                 reunite the members. Keep the data of both clusters until then.",
+                help!(
+                    "Run `{}` to see each cluster's revision and, once you approve, reunite the \
+                     members. Keep the data of both clusters until then.",
+                    Quorate::Restore
+                ),
             )
         }
         ClusterCondition::MemberListMismatch(lists) => (

@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::{ObservedCluster, ObservedMember};
 use quorate_engine::resource::Refusal;
@@ -173,11 +174,12 @@ impl MemberPlan<'_> {
             rows.concat()
         );
         let object = cluster.members.iter().find(|(_, candidate)| *candidate == changing);
-        let help = format!(
+        let help = help!(
             "Apply those settings to finish that change, or revert it. Then make the new change. \
-             Until then, you can also change flags, run `quorate apply -renew-only`, revert the \
-             configuration and run `quorate restore`, or, with quorum, remove {member} or replace \
-             it{}",
+             Until then, you can also change flags, run `{}`, revert the configuration and run \
+             `{}`, or, with quorum, remove {member} or replace it{}",
+            Quorate::Apply.with(Argument::RenewOnly),
+            Quorate::Restore,
             rebuild_command(object.map(|(addr, _)| addr))
         );
         let error = Diagnostic::error("Another change is unfinished", detail).help(help);

@@ -1,6 +1,7 @@
 //! Refuses a space quota that the data already exceeds. The member would start and look healthy,
 //! but the first write would raise NOSPACE, and the whole cluster would reject writes.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::ObservedMember;
 use quorate_engine::resource::Refusal;
@@ -40,9 +41,10 @@ impl MemberPlan<'_> {
             "The database of {name} has {size} bytes, but its quota would be lowered to {quota} \
              bytes, so the cluster would reject all writes. Nothing was changed."
         );
-        let help = format!(
-            "Keep the current `{FLAG}` in `extra_args`. To lower it, first run `quorate defrag` to \
-             free the space of old revisions."
+        let help = help!(
+            "Keep the current `{FLAG}` in `extra_args`. To lower it, first run `{}` to free the \
+             space of old revisions.",
+            Quorate::Defrag
         );
         Err(Diagnostic::error("Database exceeds the space quota", detail).help(help).into())
     }
@@ -58,9 +60,10 @@ pub(crate) fn check_snapshot(name: &str, flags: &Flags, size: u64) -> Result<(),
         "The snapshot has {size} bytes, but the quota of {name} is {quota} bytes, so the restored \
          cluster would reject all writes. No member was changed."
     );
-    let help = format!(
-        "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterward, `quorate defrag` \
-         frees the space of old revisions."
+    let help = help!(
+        "Raise `{FLAG}` in `extra_args`, and run the restore again. Afterward, `{}` frees the \
+         space of old revisions.",
+        Quorate::Defrag
     );
     Err(Diagnostic::error("Snapshot exceeds the space quota", detail).help(help))
 }

@@ -1,5 +1,6 @@
 //! Restarts a member and checks that the process responding is the new one.
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::{
     ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, majority,
@@ -25,11 +26,21 @@ const PEER_FLAGS: [&str; 5] = ["peer-", "cipher-", "tls-", "heartbeat-", "electi
 
 const KEEP_VERSION: &str = "Keep the current version and start the members, then change it once \
                             all of them respond. Do not delete their data.";
-const START_MIXED_VERSIONS: &str = "Other members already have that version. Start all members as \
-    they are, then plan again. If their certificates have expired, run `quorate apply -renew-only` \
-    first. Do not delete their data.";
-const RESTORE: &str = "Too few members have data to form a quorum. Run `quorate restore` to \
-                       recover the cluster from them.";
+
+fn start_mixed_versions_help() -> Help {
+    help!(
+        "Other members already have that version. Start all members as they are, then plan again. \
+         If their certificates have expired, run `{}` first. Do not delete their data.",
+        Quorate::Apply.with(Argument::RenewOnly)
+    )
+}
+
+fn restore_help() -> Help {
+    help!(
+        "Too few members have data to form a quorum. Run `{}` to recover the cluster from them.",
+        Quorate::Restore
+    )
+}
 
 /// Returns true if so many of the existing voters have no data that the rest are no majority.
 fn lacks_data_for_quorum(cluster: &ObservedCluster) -> bool {
@@ -259,9 +270,9 @@ impl MemberPlan<'_> {
             };
             refused.help(KEEP_VERSION).next(NextStep::IntermediateVersion { version })
         } else if lacks_data_for_quorum(self.cluster) {
-            refused.help(RESTORE).next(NextStep::Restore)
+            refused.help(restore_help()).next(NextStep::Restore)
         } else {
-            refused.help(START_MIXED_VERSIONS).next(NextStep::Renew)
+            refused.help(start_mixed_versions_help()).next(NextStep::Renew)
         };
         Err(Refusal::of(self.runner.version_attr(), refused))
     }

@@ -347,7 +347,9 @@ mod tests {
             let check = |old| super::check(runner, old, "3.6.17", &PeerVersions::Alone);
             let refused = check("3.4.23").unwrap_err();
             let risky = check("3.5.24").unwrap();
-            for help in [refused.diagnostic.help.unwrap(), risky.unwrap().help.unwrap()] {
+            for help in
+                [refused.diagnostic.help.unwrap().plain(), risky.unwrap().help.unwrap().plain()]
+            {
                 let inputs: Vec<&str> = help.split('`').skip(1).step_by(2).collect();
                 let exists = |input: &&str| variables.contains(&format!("variable \"{input}\""));
                 assert!(!inputs.is_empty() && inputs.iter().all(exists), "{help}");

@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::digest::{sha256_hex, sha256_of};
 use quorate_engine::observed::Observed;
@@ -237,9 +238,10 @@ pub(super) fn not_locked(release: &Release) -> Diagnostic {
     let archive = release.archive();
     let sums = release.location("SHA256SUMS");
     let detail = format!("{LOCK_FILE} has no checksum for {archive}. No host was changed.");
-    Diagnostic::error("etcd release is not locked", detail).help(format!(
-        "Run \"quorate plan\" without -input=false and -offline, or copy the archive's line from {sums} to \
-         {LOCK_FILE}. Then commit the file."
+    Diagnostic::error("etcd release is not locked", detail).help(help!(
+        "Run \"{}\" without -input=false and -offline, or copy the archive's line from {sums} to \
+         {LOCK_FILE}. Then commit the file.",
+        Quorate::Plan
     ))
 }
 

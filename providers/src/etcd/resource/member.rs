@@ -2,6 +2,7 @@
 
 use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{AdvisedCommand, Help, Quorate, help};
 use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::lost_host::Remains;
@@ -340,12 +341,15 @@ impl<R: Runner> Membership for MemberType<R> {
         membership::check_leave(request)
     }
 
-    fn remove_command(&self, id: &str) -> String {
-        format!("quorate etcdctl member remove {id}")
+    fn remove_command(&self, id: &str) -> AdvisedCommand {
+        Quorate::Etcdctl.with_all(["member", "remove"]).with(id.to_string())
     }
 
-    fn rejection_advice(&self) -> Option<&'static str> {
-        Some("If etcd denies access, run `quorate status` for the commands that grant it.")
+    fn rejection_advice(&self) -> Option<Help> {
+        Some(help!(
+            "If etcd denies access, run `{}` for the commands that grant it.",
+            Quorate::Status
+        ))
     }
 
     fn member_key(&self, attrs: &Value) -> Option<MemberKey> {

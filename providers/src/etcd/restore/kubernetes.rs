@@ -15,7 +15,7 @@ use crate::kubeadm::recovery::{ObservedControlPlane, is_managed};
 
 /// Adds the way around an error of a control plane.
 pub(super) fn or_only_etcd(error: Diagnostic) -> Diagnostic {
-    let help = error.help.iter().map(|help| format!("{help}\n")).collect::<String>();
+    let help = error.help.clone().map(|help| help + "\n").unwrap_or_default();
     error
         .help(help + "To restore etcd first, and leave the control plane as it is, add -etcd-only.")
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, NextStep, Severity};
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
@@ -88,9 +89,10 @@ pub(super) fn check_hosts_are_empty(found: &SurveyedMembers) -> Result<(), Diagn
         "{host} has etcd data or a running member, but the state has no cluster. That data may be \
          newer than any snapshot. Nothing was changed."
     );
-    let help = format!(
-        "Recover the state, or run `quorate adopt {address}` in an empty directory. To restore a \
-         snapshot without a state, use new or reinstalled hosts."
+    let help = help!(
+        "Recover the state, or run `{}` in an empty directory. To restore a snapshot without a \
+         state, use new or reinstalled hosts.",
+        Quorate::Adopt.with(address.to_string())
     );
     Err(Diagnostic::error("Existing etcd data is not in the state", detail).help(help))
 }
@@ -382,15 +384,15 @@ pub(super) fn not_prepared(error: WorldError, has_tool_failed: bool) -> WorldErr
         let help = "Repair the host or correct the image, and run the command again. To restore on \
                     another host instead, first run `systemctl stop containerd` on this one, or \
                     stop its other runtime. Its member cannot join until the host is repaired.";
-        return WorldError { detail, help: Some(help.to_owned()), ..error };
+        return WorldError { detail, help: Some(help.into()), ..error };
     }
     let (summary, next) = if has_tool_failed && error.effect == FailureEffect::NotDone {
         ("Cannot run the restore tool", ETCDUTL_HELP)
     } else {
         ("Cannot prepare the restore", "Fix the cause, and run the command again.")
     };
-    let help = error.help.iter().map(String::as_str).chain([next]).collect::<Vec<_>>();
-    WorldError { summary, detail, help: Some(help.join("\n")), ..error }
+    let help = Help::join([error.help.unwrap_or_default(), next.into()], "\n");
+    WorldError { summary, detail, help: Some(help), ..error }
 }
 
 /// Returns the error for a restore without a snapshot if the cluster has quorum or is split. With
@@ -408,13 +410,20 @@ pub(super) fn recovery_refused(before: &SurveyedMembers) -> Diagnostic {
              keep:\n{}",
             statuses.join("\n")
         );
-        let help = "Back up each cluster that has quorum with `quorate snapshot save -host=HOST`. \
-                    Then restore the snapshot that you want to keep: quorate restore FILE";
+        let help = help!(
+            "Back up each cluster that has quorum with `{}`. Then restore the snapshot that you \
+             want to keep: {}",
+            Quorate::SnapshotSave.with(Argument::Host("HOST".into())),
+            Quorate::Restore.with("FILE")
+        );
         return Diagnostic::external("Split brain detected", detail).help(help);
     }
     let detail = "A majority of the members is reachable, so no data needs to be recovered.";
-    let help = "Run \"quorate apply\" to repair the other members. To restore a snapshot anyway: \
-                quorate restore FILE";
+    let help = help!(
+        "Run \"{}\" to repair the other members. To restore a snapshot anyway: {}",
+        Quorate::Apply,
+        Quorate::Restore.with("FILE")
+    );
     Diagnostic::error("The cluster has quorum", detail).help(help)
 }
 

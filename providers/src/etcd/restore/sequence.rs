@@ -13,6 +13,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Outcome, Run, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::event::{Events, IgnoreEvents};
@@ -503,7 +504,7 @@ impl<O: Operator> Restoring<'_, O> {
         let survey = self.survey().await;
         let Some(change) = self.change_since(found, &survey) else { return Ok(survey) };
         let detail = format!("{change} since the restore was planned. No member was stopped.");
-        let help = "Check `quorate status` before you run the command again.";
+        let help = help!("Check `{}` before you run the command again.", Quorate::Status);
         Err(Diagnostic::external("Plan is stale", detail).help(help))
     }
 
@@ -566,10 +567,11 @@ fn unavailable(RestoredMember { name, peer_url, data_dir, .. }: &RestoredMember)
          member is unreachable, is configured differently now, or has lost that data. Nothing was \
          changed."
     );
-    let help = format!(
-        "Bring {name} back as it was, and run the command again. Otherwise, power it off and \
-         start over with `quorate restore SNAPSHOT`, or return to the data of the other members \
-         with `quorate restore -exclude-survivor={name}`."
+    let help = help!(
+        "Bring {name} back as it was, and run the command again. Otherwise, power it off and start \
+         over with `{}`, or return to the data of the other members with `{}`.",
+        Quorate::Restore.with("SNAPSHOT"),
+        Quorate::Restore.with(format!("-exclude-survivor={name}"))
     );
     let error = Diagnostic::external("Cannot resume the restore", detail).help(help);
     error.next(NextStep::RestoreSnapshot)

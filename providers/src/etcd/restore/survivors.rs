@@ -4,6 +4,7 @@
 //! The length of the log is not a guide, because etcd discards the entries that it does not know to
 //! be committed.
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::observe::join_all;
@@ -103,8 +104,11 @@ impl<O: Operator> Restoring<'_, O> {
         self.diagnostics.reported()?;
         if survivors.is_empty() {
             let detail = "No voting member that is reachable and not excluded has data.";
-            let help = "Bring a host with member data back online, and check that its disk is \
-                        mounted. If all are lost, restore from a snapshot: quorate restore SNAPSHOT";
+            let help = help!(
+                "Bring a host with member data back online, and check that its disk is mounted. If \
+                 all are lost, restore from a snapshot: {}",
+                Quorate::Restore.with("SNAPSHOT")
+            );
             let error = Diagnostic::error("No surviving data", detail).help(help);
             return Err(error.next(NextStep::RestoreSnapshot).into());
         }
@@ -132,9 +136,10 @@ impl<O: Operator> Restoring<'_, O> {
             "The learner {name} may have newer data than the voters, which are at revision \
              {newest}. No member was changed."
         );
-        let help = format!(
-            "To use its database, stop {name} and run `quorate restore \
-             {host}:{data_dir}/member/snap/db`. Otherwise, add -exclude-survivor={name}"
+        let help = help!(
+            "To use its database, stop {name} and run `{}`. Otherwise, add \
+             -exclude-survivor={name}",
+            Quorate::Restore.with(format!("{host}:{data_dir}/member/snap/db"))
         );
         let next = NextStep::ExcludeSurvivors { names: vec![name.to_string()] };
         Err(Diagnostic::external("A learner may have newer data", detail).help(help).next(next))
@@ -171,7 +176,7 @@ impl<O: Operator> Restoring<'_, O> {
             match halt {
                 Halt::World(error) => {
                     let advice = error.help.unwrap_or_default();
-                    self.diagnostics.push(unreadable(&survivor.name, &error.detail, &advice));
+                    self.diagnostics.push(unreadable(&survivor.name, &error.detail, advice));
                 }
                 halt => return Err(halt.into()),
             }
@@ -226,17 +231,17 @@ fn newest<'s>(
     Err(error.help(help).next(NextStep::ExcludeSurvivors { names }))
 }
 
-fn unreadable(name: &str, why: &str, advice: &str) -> Diagnostic {
+fn unreadable(name: &str, why: &str, advice: impl Into<Help>) -> Diagnostic {
     let detail = format!(
         "The revision of {name} is unknown, so it may have the newest data. {}\nNo member was \
          changed.",
         why.trim_end()
     );
-    let help = format!(
-        "{advice} Fix the cause, and run the command again. To give up the writes that only {name} \
-         has, add -exclude-survivor={name}"
+    let help = help!(
+        "Fix the cause, and run the command again. To give up the writes that only {name} has, add \
+         -exclude-survivor={name}"
     );
-    let error =
-        Diagnostic::external("Cannot read a survivor's data", detail).help(help.trim_start());
+    let help = Help::join([advice.into(), help], " ");
+    let error = Diagnostic::external("Cannot read a survivor's data", detail).help(help);
     error.next(NextStep::ExcludeSurvivors { names: vec![name.to_owned()] })
 }

@@ -1,6 +1,7 @@
 //! The only part of a restore with downtime: stops the API servers and all members, starts the
 //! restored member, and starts the API servers again. Every step can be repeated.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::event::IgnoreEvents;
@@ -100,15 +101,21 @@ impl<O: Operator> Restoring<'_, O> {
         let Some(header) = found.members.first().and_then(SurveyedMember::header) else {
             let detail = format!("{} has started, but no longer responds.", member.name);
             let error = Diagnostic::external("Cannot check the restored member", detail);
-            return Err(error.help("Check `quorate status`, and resume: quorate restore"));
+            return Err(error.help(help!(
+                "Check `{}`, and resume: {}",
+                Quorate::Status,
+                Quorate::Restore
+            )));
         };
         if restored.standing(&header.cluster_id) != Standing::Current {
             let detail = format!(
                 "{} serves cluster {} instead of the restored one.",
                 member.name, header.cluster_id
             );
-            let help =
-                "Its data was replaced during the restore. Start over: quorate restore SNAPSHOT";
+            let help = help!(
+                "Its data was replaced during the restore. Start over: {}",
+                Quorate::Restore.with("SNAPSHOT")
+            );
             let error = Diagnostic::external("Member does not have the restored data", detail);
             return Err(error.help(help));
         }

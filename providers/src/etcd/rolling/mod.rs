@@ -15,6 +15,7 @@ mod turn;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::resource::Registry;
@@ -119,9 +120,10 @@ impl Plan {
             error.detail,
             self.request.command()
         );
-        let help = format!(
-            "Check the host {host} and `quorate status`. Then run the same command again: it \
-             continues with the members that are not done."
+        let help = help!(
+            "Check the host {host} and `{}`. Then run the same command again: it continues with \
+             the members that are not done.",
+            Quorate::Status
         );
         Halt::World(WorldError { detail, help: Some(help), ..error })
     }

@@ -1,5 +1,6 @@
 //! Refuses a restart or reboot from which a member or the run itself would not recover.
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::ProbeResult;
@@ -33,7 +34,7 @@ pub(super) fn check_state(
     let found = addrs.find(|addr| cluster.contains(addr) || registry.membership(addr).is_some());
     found.map_or(Ok(()), |addr| {
         let why = format!("An apply did not finish {addr}, so a member might not start again");
-        Err(refused("Unfinished changes", &why, "Run `quorate apply` first."))
+        Err(refused("Unfinished changes", &why, help!("Run `{}` first.", Quorate::Apply)))
     })
 }
 
@@ -98,8 +99,12 @@ pub(super) fn check_running(member: &Candidate<'_>) -> Result<(), Refusal> {
 }
 
 pub(super) fn not_running(name: &str, condition: &str) -> Refusal {
-    let help = "Bring the member back first: `quorate status` shows the cause, and `quorate apply` \
-                starts a stopped member. To leave it out, name the other members.";
+    let help = help!(
+        "Bring the member back first: `{}` shows the cause, and `{}` starts a stopped member. To \
+         leave it out, name the other members.",
+        Quorate::Status,
+        Quorate::Apply
+    );
     refused("Member is not available", &format!("{name} is {condition}"), help)
 }
 
@@ -110,6 +115,6 @@ pub(super) fn shared_host(member: &Candidate<'_>, other: &Candidate<'_>) -> Refu
     refused("Host cannot be rebooted", &why, "Move one of these members to another host.")
 }
 
-fn refused(summary: &'static str, why: &str, help: &str) -> Refusal {
+fn refused(summary: &'static str, why: &str, help: impl Into<Help>) -> Refusal {
     Diagnostic::error(summary, format!("{why}. Nothing was changed.")).help(help).into()
 }

@@ -46,7 +46,7 @@ async fn check_turn(
     if let Some(Unstartable { name, obstacles }) = found {
         let mut refusal = startup::refusal(&name, &turn.host, &obstacles);
         let help = refusal.help.get_or_insert_default();
-        help.push_str(&format!("\nTo leave out {}, name the other members.", turn.member));
+        *help += format!("\nTo leave out {}, name the other members.", turn.member);
         return Err(refusal);
     }
     let mut steps = Vec::new();

@@ -17,6 +17,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::Refusal;
 use quorate_engine::schema::Schema;
@@ -274,10 +275,11 @@ impl Runner for Systemd {
         }
         let name = Unit::of(found).unit_name()?;
         let detail = format!("{name} on {host} is active but is not in this state.");
-        let help = format!(
+        let help = help!(
             "If a package started it automatically and it is unused, run `systemctl disable --now \
              {name}` on the host and apply again. If it belongs to another state, restore that \
-             state. Otherwise, adopt its cluster with `quorate adopt HOST` in an empty directory."
+             state. Otherwise, adopt its cluster with `{}` in an empty directory.",
+            Quorate::Adopt.with("HOST")
         );
         let refused = Diagnostic::error("etcd is already running on the host", detail).help(help);
         Some(Refusal::of(Names::<Unit>::unit_name, refused.next(NextStep::RestoreState)))

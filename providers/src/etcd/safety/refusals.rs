@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::addr::{InstanceAddr, shell_quoted};
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::world::Host;
 
@@ -13,11 +14,7 @@ use crate::etcd::runner::systemd::{PACKAGE, PACKAGED_BINARY};
 
 const IN_USE: &str = "Cannot remove what a running member depends on";
 
-pub(super) fn refusal(
-    summary: &'static str,
-    detail: String,
-    help: impl Into<String>,
-) -> Diagnostic {
+pub(super) fn refusal(summary: &'static str, detail: String, help: impl Into<Help>) -> Diagnostic {
     Diagnostic::error(summary, detail + " Nothing was changed.").help(help)
 }
 
@@ -31,9 +28,13 @@ pub(super) fn second_bootstrap(id: &str) -> Diagnostic {
         "The state records the cluster {id}, but none of its members has data. This plan would \
          bootstrap an empty cluster in its place."
     );
-    let help = "Check that the hosts and `data_dir` are correct and that the data disks are \
-                mounted. If the data is lost, run `quorate restore FILE` with a snapshot. To start \
-                with an empty cluster, run `quorate destroy` first.";
+    let help = help!(
+        "Check that the hosts and `data_dir` are correct and that the data disks are mounted. If \
+         the data is lost, run `{}` with a snapshot. To start with an empty cluster, run `{}` \
+         first.",
+        Quorate::Restore.with("FILE"),
+        Quorate::Destroy
+    );
     refusal("The data of all members is missing", detail, help).next(NextStep::RestoreSnapshot)
 }
 
@@ -117,10 +118,11 @@ pub(super) fn untracked_member(
         "{name} is running on {host} but is no longer in the state. This plan would leave it \
          running and remove these objects from its host:{rows}"
     );
-    Diagnostic::error(IN_USE, detail).help(format!(
+    Diagnostic::error(IN_USE, detail).help(help!(
         "To remove {name}, add it back to the configuration with an `import` block, then remove it \
-         from the configuration. To keep it running without Quorate, remove these objects from \
-         the state too, with `quorate state rm`."
+         from the configuration. To keep it running without Quorate, remove these objects from the \
+         state too, with `{}`.",
+        Quorate::StateRm
     ))
 }
 
@@ -131,10 +133,10 @@ pub(super) fn kubelet_in_use(
 ) -> Diagnostic {
     let detail =
         format!("Removing {kubelet} would stop the kubelet on {host}, which still runs {pod}.");
-    let help = format!(
+    let help = help!(
         "Set `manage_kubelet = true` in the module whose pods remain. If something else configures \
-         the kubelet from now on, remove the resource from the state: quorate state rm {}",
-        shell_quoted(kubelet)
+         the kubelet from now on, remove the resource from the state: {}",
+        Quorate::StateRm.with(Argument::Address(kubelet.to_string()))
     );
     refusal("An etcd pod still needs the kubelet", detail, help)
 }
@@ -197,8 +199,11 @@ pub(super) fn disconnected_api_server(name: &str, has_other_members: bool) -> Di
                     members first.";
         return refusal(summary, detail, help).next(NextStep::ApplyAll);
     }
-    let help = "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes \
-                first. To keep it running without Quorate, use `quorate state rm` instead.";
+    let help = help!(
+        "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes first. \
+         To keep it running without Quorate, use `{}` instead.",
+        Quorate::StateRm
+    );
     refusal(summary, detail, help)
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::addr::shell_quoted;
+use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
 
@@ -84,10 +84,12 @@ fn locked_out(model: &Model<'_>, newly_revoked: &BTreeSet<Serial>) -> Option<Dia
              was changed.",
             certificate.addr
         );
-        let help = format!(
-            "Take {serial} out of revoked_serials until an apply has removed its member or replaced \
-             the certificate. To replace it, run: quorate apply -replace={}",
-            shell_quoted(certificate.addr)
+        let help = help!(
+            "Take {serial} out of revoked_serials until an apply has removed its member or \
+             replaced the certificate. To replace it, run: {}",
+            Quorate::Apply
+                .with(Argument::Replace(certificate.addr.to_string()))
+                .scope(Scope::AsWritten)
         );
         let error = Diagnostic::error("Cannot revoke a certificate in use", detail).help(help);
         return Some(

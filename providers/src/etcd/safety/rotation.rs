@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::{InstanceAddr, Key};
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
 
@@ -13,20 +14,26 @@ use super::refusals::{manage, refusal};
 use crate::attrs;
 use crate::tls::{Certificate, bundle};
 
-const ROTATION_HELP: &str = "If the state or its CA was lost, set certificate_pem and \
-    private_key_pem of the `pki_ca` (ca_certificate_pem and ca_private_key_pem in the module) to the \
-    CA that the members trust, or run `quorate state push` with the backup next to the state file. \
-    If the CA key is lost, `quorate adopt HOST` in an empty directory adopts the members without \
-    it. To rotate the CA, change certificate_authorities in three steps and apply each: append the \
-    new name, move it to the front, then remove the old name.";
+fn rotation_help() -> Help {
+    help!(
+        "If the state or its CA was lost, set certificate_pem and private_key_pem of the `pki_ca` \
+         (ca_certificate_pem and ca_private_key_pem in the module) to the CA that the members \
+         trust, or run `{}` with the backup next to the state file. If the CA key is lost, `{}` in \
+         an empty directory adopts the members without it. To rotate the CA, change \
+         certificate_authorities in three steps and apply each: append the new name, move it to \
+         the front, then remove the old name.",
+        Quorate::StatePush,
+        Quorate::Adopt.with("HOST")
+    )
+}
 
 fn unsafe_rotation(detail: String) -> Diagnostic {
-    refusal("Cannot rotate the CA in one step", detail, ROTATION_HELP)
+    refusal("Cannot rotate the CA in one step", detail, rotation_help())
 }
 
 /// Adapts an error to a separate peer CA, which has inputs of its own.
 pub(super) fn of_peer_ca(error: Diagnostic) -> Diagnostic {
-    let help = format!(
+    let help = help!(
         "This concerns the peer CA, whose module inputs begin with peer_. {}",
         error.help.unwrap_or_default()
     );
@@ -266,7 +273,10 @@ pub(super) fn renewal_required(expired: &InstanceAddr) -> Diagnostic {
         "{expired} has expired, and this plan restarts or changes members of its cluster. A \
          restarted member could not reconnect to its peers."
     );
-    let help = "Run `quorate apply -renew-only`, which restarts no member. Then try again.";
+    let help = help!(
+        "Run `{}`, which restarts no member. Then try again.",
+        Quorate::Apply.with(Argument::RenewOnly)
+    );
     refusal("Expired certificates must be renewed first", detail, help).next(NextStep::Renew)
 }
 

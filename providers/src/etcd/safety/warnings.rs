@@ -1,6 +1,6 @@
 //! Warnings about plans that are safe, but that need action outside the configuration.
 
-use quorate_engine::addr::shell_quoted;
+use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Op;
 
@@ -90,8 +90,11 @@ fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
         "The certificates of {names} are not revoked. Until they expire, any copy of their keys \
          can read and write all data."
     );
-    let help = "To revoke them, run `quorate cert list` after this apply, and add their serial \
-                numbers to revoked_serials.";
+    let help = help!(
+        "To revoke them, run `{}` after this apply, and add their serial numbers to \
+         revoked_serials.",
+        Quorate::CertList
+    );
     Some(Diagnostic::warning("Certificates of removed members stay valid", detail).help(help))
 }
 
@@ -110,11 +113,14 @@ fn destroys_adopted_cluster(model: &Model<'_>) -> Option<Diagnostic> {
         "and deletes their certificates and settings. Their data is kept"
     };
     let (place, how) = match &*module {
-        "" => ("this configuration", " with \"quorate state rm\".".to_owned()),
-        _ => (&*module, format!(" instead: quorate state rm {}", shell_quoted(&module))),
+        "" => ("this configuration", help!(" with \"{}\".", Quorate::StateRm)),
+        _ => (
+            &*module,
+            help!(" instead: {}", Quorate::StateRm.with(Argument::Address(module.to_string()))),
+        ),
     };
     let detail =
         format!("The members of {place} were adopted. This plan stops them {consequence}.");
-    let help = format!("To keep them running without Quorate, remove them from the state{how}");
+    let help = help!("To keep them running without Quorate, remove them from the state{}", how);
     Some(Diagnostic::warning("This plan destroys an adopted cluster", detail).help(help))
 }

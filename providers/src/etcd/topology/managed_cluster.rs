@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Target;
 use quorate_engine::quorum::{ObservedMember, group_into_clusters};
@@ -133,7 +134,11 @@ fn only_cluster(
     let Some((name, Candidate { names, members, .. })) = clusters.into_iter().next() else {
         let selected = if targets.is_empty() { "" } else { " that -target selects" };
         let detail = format!("The state contains no etcd members{selected}.");
-        let help = "Create a cluster with `quorate apply`, or rebuild one with `quorate restore`.";
+        let help = help!(
+            "Create a cluster with `{}`, or rebuild one with `{}`.",
+            Quorate::Apply,
+            Quorate::Restore
+        );
         return Err(Diagnostic::error("No cluster found", detail).help(help));
     };
     let parse =

@@ -283,8 +283,8 @@ pub(crate) fn exited(
     let detail = format!("{name} is no longer running. {last_message}.");
     let finding = Diagnostic::finding("etcd member has exited", detail);
     finding.maybe_help(advice.map(|advice| match advice {
-        Advice::DamagedData => format!("{advice}{}", rebuild_command(addr)),
-        _ => advice.to_string(),
+        Advice::DamagedData => advice.help() + rebuild_command(addr),
+        _ => advice.help(),
     }))
 }
 

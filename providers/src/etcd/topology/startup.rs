@@ -4,6 +4,7 @@
 //! images. So a healthy member proves nothing about its next start. All evidence here is read-only,
 //! and evidence that cannot be read is no obstacle.
 
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberChange, MemberChangeKind};
 use quorate_engine::value::Value;
@@ -251,7 +252,7 @@ impl Repairs<'_> {
 pub(crate) fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
     let host = host.with_address();
     let mut detail = format!("If {name} stopped, its host {host} could not start it:");
-    let mut help: Vec<String> = Vec::new();
+    let mut help: Vec<Help> = Vec::new();
     for Obstacle { need, reason } in obstacles {
         let condition = match need.prevents {
             Prevents::AnyStart => "",
@@ -264,7 +265,7 @@ pub(crate) fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagn
             help.push(advice);
         }
     }
-    Diagnostic::error(SUMMARY, detail).help(help.join("\n"))
+    Diagnostic::error(SUMMARY, detail).help(Help::join(help, "\n"))
 }
 
 /// Returns the error for a command that would stop a member despite these obstacles.
@@ -275,7 +276,7 @@ pub(crate) fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagno
 }
 
 /// Returns how to meet a requirement. Advice that can stop the member says so.
-fn remediation(requirement: &StartRequirement) -> String {
+fn remediation(requirement: &StartRequirement) -> Help {
     match requirement {
         UnitLoads(unit) => format!(
             "Unmask or repair {unit}, and run `systemctl daemon-reload`. If Quorate manages the \
@@ -299,7 +300,11 @@ fn remediation(requirement: &StartRequirement) -> String {
             format!("Keep the data, and make {path} writable for the member's user.")
         }
         DataExists(_) => {
-            "Save a snapshot with `quorate snapshot save`, and then run `quorate plan`.".to_owned()
+            help!(
+                "Save a snapshot with `{}`, and then run `{}`.",
+                Quorate::SnapshotSave,
+                Quorate::Plan
+            )
         }
         KubeletStarts(_) => {
             "Correct that, and confirm it with `systemctl restart kubelet`.".to_owned()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
@@ -386,7 +387,10 @@ impl Case<'_> {
 /// Warns that the keys cannot be captured.
 pub(in crate::kubeadm) fn blocked(why: &str) -> Diagnostic {
     let detail = format!("The keys cannot be captured: {why}. The state keeps those that it has.");
-    let help = "Finish the upgrade or key rotation, or repair the node. Then run `quorate apply`.";
+    let help = help!(
+        "Finish the upgrade or key rotation, or repair the node. Then run `{}`.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
     Diagnostic::warning("Kubernetes keys are not captured", detail).help(help)
 }
 

@@ -1,6 +1,7 @@
 //! Decides what changes on a node. It compares only attributes: the recorded settings, the
 //! configured ones, and what the refresh has found.
 
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
@@ -256,9 +257,11 @@ impl Case<'_> {
         // kubeadm takes such a node to have an external CA, and renews nothing without an error.
         if self.condition.lacks_ca_key {
             let detail = format!("{name} has no /etc/kubernetes/pki/ca.key to sign them with.");
-            let error = Diagnostic::error("Cannot issue kubeadm's certificates", detail).help(
-                "Copy the key from another node, or from `quorate kubernetes export-keys DIR`.",
-            );
+            let error =
+                Diagnostic::error("Cannot issue kubeadm's certificates", detail).help(help!(
+                    "Copy the key from another node, or from `{}`.",
+                    Quorate::KubernetesExportKeys.with("DIR")
+                ));
             if self.request.renew || work.renews || work.reissues {
                 return Err(error.into());
             }
@@ -274,9 +277,11 @@ impl Case<'_> {
         let expiry = running.expire_at.and_then(|time| self.describe_expiry(time));
         notes.push(format!("renew kubeadm's certificates on {name}{}", expiry.unwrap_or_default()));
         // `status` cannot see the copies, and reports only the renewed certificates from now on.
-        let copies = "your copies of the kubeconfig are not renewed. Save a new one afterward with \
-                      `quorate kubernetes kubeconfig FILE`";
-        notes.push(copies.to_owned());
+        let copies = help!(
+            "your copies of the kubeconfig are not renewed. Save a new one afterward with `{}`",
+            Quorate::KubernetesKubeconfig.with("FILE")
+        );
+        notes.push(copies.plain());
         Ok(())
     }
 
@@ -421,8 +426,11 @@ impl Case<'_> {
                 self.node.node_name
             );
             let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
-            let help = "Once its API server is ready, this change is not rolled back. Afterward, run \
-                        `quorate apply` again, and back up the state.";
+            let help = help!(
+                "Once its API server is ready, this change is not rolled back. Afterward, run `{}` \
+                 again, and back up the state.",
+                Quorate::Apply.scope(Scope::AsWritten)
+            );
             return Some(warning.help(help));
         }
         let was_declared = self.recorded.encryption_file().is_some();

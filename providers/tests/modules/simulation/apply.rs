@@ -175,7 +175,7 @@ impl Run {
         for warning in result.diagnostics.iter() {
             let Some(NextStep::Wipe { host }) = warning.next_step() else { continue };
             let Ok(host) = host.trim_start_matches('h').parse::<usize>() else { continue };
-            let is_watched = warning.help.iter().any(|help| help.contains("keep watching"));
+            let is_watched = warning.help.iter().any(|help| help.plain().contains("keep watching"));
             // Quorate cleans up a lost host only if it returns with the data of its member.
             if self.wipes_lost_hosts || !is_watched || self.has_hand_made_data(host) {
                 self.abandoned.insert(host);

@@ -3,8 +3,16 @@
 use quorate_providers::etcd::health::checks::Finding;
 use quorate_providers::etcd::health::report::{Request, report};
 
+use quorate_engine::advice::{AdvisedCommand, Argument, Quorate};
+
 use super::run::Run;
 use crate::hosts::member_hosts;
+
+/// Returns the ID in a command that removes a member with etcdctl.
+pub fn removed_member(command: &AdvisedCommand) -> Option<&str> {
+    let Argument::Word(id) = command.arguments.last()? else { return None };
+    (*command == Quorate::Etcdctl.with_all(["member", "remove", id])).then_some(id)
+}
 
 impl Run {
     /// Does what each finding advises on a converged cluster. Fails if a finding remains.
@@ -16,14 +24,15 @@ impl Run {
         for Finding { name, diagnostic, .. } in &findings {
             self.log(format!("  as advised: {name}"));
             let help = diagnostic.help.clone().unwrap_or_default();
-            if let Some((_, id)) = help.split_once("`quorate etcdctl member remove ") {
-                self.simulation.remove_by_hand(id.split('`').next().unwrap());
-            } else if help.contains("Wipe the host") {
+            let advises = |wanted| help.commands().any(|command| command.subcommand == wanted);
+            if let Some(id) = help.commands().find_map(removed_member) {
+                self.simulation.remove_by_hand(id);
+            } else if advises(Quorate::StateRm) {
                 let host = diagnostic.detail[1..2].parse().unwrap();
                 self.abandoned.insert(host);
             } else if help.contains("`keep_existing_config`") {
                 self.desired.keep_existing_config.clear();
-            } else if !help.contains("quorate apply") {
+            } else if !advises(Quorate::Apply) {
                 return Err(format!("a finding has no step to follow | {diagnostic:?}"));
             }
         }

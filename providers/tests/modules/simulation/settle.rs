@@ -4,11 +4,13 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Argument, Help, Quorate};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;
+use super::findings::removed_member;
 use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
 use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
@@ -226,6 +228,9 @@ impl Run {
         diagnostics: &Diagnostics,
         remediation: &mut Remediation,
     ) -> Result<bool, String> {
+        if !is_readable(step, diagnostics) {
+            return Err(format!("no command in the advice is {step:?} | {}", text(diagnostics)));
+        }
         let now = self.desired.clone();
         let applied = self.applied.clone().unwrap_or_else(|| now.clone());
         let first = match step {
@@ -407,6 +412,27 @@ impl Run {
         };
         remediation.first.push((first, PlanOptions::default()));
         Ok(true)
+    }
+}
+
+/// Returns true unless a step is a command that the operator is not shown. The simulator must not
+/// know more than the operator reads.
+fn is_readable(step: &NextStep, diagnostics: &Diagnostics) -> bool {
+    let advice = diagnostics.iter().filter_map(|diagnostic| diagnostic.help.as_ref());
+    let mut commands = advice.flat_map(Help::commands);
+    match step {
+        NextStep::Renew => commands.any(|command| command.arguments == [Argument::RenewOnly]),
+        NextStep::Restore | NextStep::RestoreSnapshot => {
+            commands.any(|command| command.subcommand == Quorate::Restore)
+        }
+        NextStep::RemoveMember { id } => {
+            commands.any(|command| removed_member(command) == Some(id))
+        }
+        NextStep::Replace { members } => {
+            let replaced = Vec::from_iter(members.iter().cloned().map(Argument::Replace));
+            commands.any(|command| command.arguments.starts_with(&replaced))
+        }
+        _ => true,
     }
 }
 

@@ -4,6 +4,7 @@ use std::fmt::Display;
 
 use super::{Bound, Checker, ROOTS};
 use crate::addr::{BlockAddr, Mode};
+use crate::advice::help;
 use crate::config::Repetition;
 use crate::diag::Diagnostic;
 use crate::source::Span;
@@ -132,7 +133,7 @@ impl Checker<'_> {
         );
         let mut error = Diagnostic::error("Reference to undeclared resource", detail).at(at);
         if self.may_suggest() {
-            error.help = self.nearest_block(addr).map(|near| format!("Did you mean {near}?"));
+            error.help = self.nearest_block(addr).map(|near| help!("Did you mean {near}?"));
         }
         self.diags.error(error);
     }

@@ -7,6 +7,7 @@ use hcl::edit::structure::{Block, BlockLabel, Body, Structure};
 
 use super::Decoder;
 use super::unsupported::advice;
+use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::source::{SourceId, Span};
 use crate::syntax::Expr;
@@ -159,13 +160,13 @@ impl Decoder<'_> {
         }
     }
 
-    pub(super) fn unknown_attr(&mut self, name: &str, at: Span, help: Option<String>) {
+    pub(super) fn unknown_attr(&mut self, name: &str, at: Span, help: Option<Help>) {
         let detail = format!("An argument named {name:?} is not expected here.");
         let error = Diagnostic::error("Unsupported argument", detail).at(at);
         self.diags.error(error.maybe_help(help));
     }
 
-    pub(super) fn unknown_block(&mut self, block: &BlockBody, help: Option<String>) {
+    pub(super) fn unknown_block(&mut self, block: &BlockBody, help: Option<Help>) {
         let detail = format!("Blocks of type {:?} are not expected here.", block.kind);
         let error = Diagnostic::error("Unsupported block type", detail).at(block.span);
         self.diags.error(error.maybe_help(help));

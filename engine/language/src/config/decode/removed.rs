@@ -4,7 +4,8 @@ use hcl::edit::expr::Expression;
 
 use super::contents::BlockBody;
 use super::{Decoder, address};
-use crate::addr::{ModuleInstance, ModulePath, shell_quoted};
+use crate::addr::{ModuleInstance, ModulePath};
+use crate::advice::{Argument, Quorate, Scope, help};
 use crate::config::Removed;
 use crate::diag::Diagnostic;
 use crate::source::Span;
@@ -69,7 +70,8 @@ fn not_an_address(from: &Expr) -> Diagnostic {
 fn not_a_module() -> Diagnostic {
     let detail = "A removed block takes a whole module, such as module.etcd. A part of a cluster \
                   cannot be managed safely without the rest.";
-    let help = "To stop managing a single object, run \"quorate state rm ADDRESS\".";
+    let help =
+        help!("To stop managing a single object, run \"{}\".", Quorate::StateRm.with("ADDRESS"));
     Diagnostic::error("Only modules can be removed", detail).help(help)
 }
 
@@ -78,9 +80,9 @@ fn instance_key(module: &ModuleInstance) -> Diagnostic {
         "A removed block takes all instances of a module, so the address must be {}.",
         module.path()
     );
-    let help = format!(
-        "To stop managing only this instance, run:\n  quorate state rm {}",
-        shell_quoted(module)
+    let help = help!(
+        "To stop managing only this instance, run:\n  {}",
+        Quorate::StateRm.with(Argument::Address(module.to_string()))
     );
     Diagnostic::error("Module instance keys not allowed", detail).help(help)
 }
@@ -89,8 +91,9 @@ fn cannot_destroy(module: Option<&ModulePath>) -> Diagnostic {
     let detail = "A removed block only stops managing a module, and must say so with lifecycle { \
                   destroy = false }.";
     let target = module.map_or("MODULE".to_owned(), ModulePath::to_string);
-    let help = format!(
-        "To destroy the module instead, delete this block and run:\n  quorate destroy -target={target}"
+    let help = help!(
+        "To destroy the module instead, delete this block and run:\n  {}",
+        Quorate::Destroy.with(format!("-target={target}")).scope(Scope::AsWritten)
     );
     Diagnostic::error("A removed block cannot destroy", detail).help(help)
 }

@@ -37,7 +37,7 @@ fn format_diagnostics(diags: &Diagnostics, sources: &Sources) -> String {
             out.push_str("warning: ");
         }
         out.push_str(&format!("{}\n  {}\n", diagnostic.summary, diagnostic.detail));
-        out.extend(diagnostic.help.iter().map(|help| format!("  {help}\n")));
+        out.extend(diagnostic.help.iter().map(|help| format!("  {}\n", help.plain())));
     }
     out
 }

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::resource::{Env, Registry};
 use quorate_engine::state::State;
@@ -389,8 +390,11 @@ async fn find_api_server(
              API server that uses {}.",
             cluster.name
         );
-        let help = "Check the hosts with `quorate plan`. If the nodes are not in the \
-                    configuration, list them in `control_planes` and apply.";
+        let help = help!(
+            "Check the hosts with `{}`. If the nodes are not in the configuration, list them in \
+             `control_planes` and apply.",
+            Quorate::Plan.scope(Scope::AsWritten)
+        );
         Diagnostic::external("No control plane node", detail).help(help)
     })
 }

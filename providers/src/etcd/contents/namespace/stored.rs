@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::suggest::nearest;
 use serde_json::Value as Json;
@@ -151,7 +152,7 @@ impl StoredNamespace {
         let resources: Vec<String> = resources.into_iter().collect();
         let detail = format!("In the snapshot, no object in {} matches -only.", self.name);
         let help = if self.names_one_object() {
-            "Check the name with `quorate snapshot diff`, or export the whole kind.".to_owned()
+            help!("Check the name with `{}`, or export the whole kind.", Quorate::SnapshotDiff)
         } else {
             format!("The namespace has: {}.", resources.join(", "))
         };
@@ -200,8 +201,10 @@ fn unknown_namespace(name: &str, namespaces: &[String]) -> Diagnostic {
     let listed: Vec<String> =
         listed.iter().take(MAX_LISTED).map(|known| escaped(known.as_bytes())).collect();
     let detail = format!("The snapshot has no namespace {name:?}. {lead}: {}.", listed.join(", "));
-    let help = "If the namespace was deleted before this snapshot, choose an earlier one from \
-                `quorate snapshot list`.";
+    let help = help!(
+        "If the namespace was deleted before this snapshot, choose an earlier one from `{}`.",
+        Quorate::SnapshotList
+    );
     Diagnostic::error("Unknown namespace", detail).help(help)
 }
 

@@ -195,7 +195,7 @@ fn objects_are_exported_in_order_without_those_that_return_by_themselves() {
     for (selector, help) in
         [("pods", "anyway"), ("gadgets", "has: configmaps, "), ("pod/x", "name")]
     {
-        assert!(only(selector).unwrap_err().help.unwrap().contains(help), "{selector}");
+        assert!(only(selector).unwrap_err().help.unwrap().plain().contains(help), "{selector}");
     }
 }
 

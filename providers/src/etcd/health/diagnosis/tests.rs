@@ -162,7 +162,7 @@ fn defragmentation_is_advised_only_if_it_ends_the_finding() {
         let examined = ClusterMetrics { cluster, members: Vec::new(), now: NOW, between: None };
         let finding = examined.nearly_full(&measured).unwrap().diagnostic;
         assert!(finding.detail.ends_with(&format!("would free {freed}.")), "{}", finding.detail);
-        let help = finding.help.unwrap();
+        let help = finding.help.unwrap().plain();
         assert_eq!(help.contains("quorate defrag"), is_advised, "{help}");
         assert!(help.contains("`quorate snapshot show`"), "{help}");
     }

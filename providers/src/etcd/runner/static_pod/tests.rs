@@ -235,7 +235,12 @@ fn change_is_gated_on_quorum_and_health() {
     let upgraded = seen(&created, file_reply(upgraded.as_bytes(), 0o600), directory(1));
     let refused = plan_in(&running([true; 3]), &config(), Some(&upgraded)).unwrap_err();
     assert!(
-        refused.diagnostic.help.unwrap().ends_with("image = \"registry.k8s.io/etcd:3.5.20-0\"")
+        refused
+            .diagnostic
+            .help
+            .unwrap()
+            .plain()
+            .ends_with("image = \"registry.k8s.io/etcd:3.5.20-0\"")
     );
 
     let by_hand = GOLDEN.replace("3.5.12-0", "3.5.10-0");

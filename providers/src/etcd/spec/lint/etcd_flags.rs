@@ -2,6 +2,7 @@
 //!
 //! etcd exits on an unknown flag, but ignores an unknown environment variable.
 
+use quorate_engine::advice::Help;
 use quorate_engine::suggest::nearest;
 
 use super::flag_table::{self, flag};
@@ -140,7 +141,7 @@ fn missing(release: Option<EtcdRelease>, setting: &Setting) -> Finding {
         Source::Environment => format!("{etcd} does not support {setting} and would ignore it."),
     };
     let finding = Finding::error("Flag not supported by this etcd version", detail);
-    Finding { help: suggest_replacement(release, setting), ..finding }
+    Finding { help: suggest_replacement(release, setting).map(Help::from), ..finding }
 }
 
 /// Refuses a flag without a documented YAML key. Untagged Go fields such as `ClientTLSInfo` could
@@ -231,7 +232,10 @@ mod tests {
         ] {
             let findings = check(etcd, name, "true");
             assert_eq!(findings.len(), 1, "{etcd} {name} {findings:#?}");
-            assert_eq!((findings[0].summary, findings[0].help.as_deref()), (MISSING, Some(help)));
+            assert_eq!(
+                (findings[0].summary, findings[0].help.clone()),
+                (MISSING, Some(help.into()))
+            );
         }
         for (etcd, name, value) in [
             ("3.4.13-0", "debug", "true"),

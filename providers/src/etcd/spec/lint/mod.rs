@@ -144,7 +144,7 @@ mod tests {
         for finding in findings {
             assert!(finding.detail.ends_with('.'), "{finding:?}");
             assert!(!finding.summary.ends_with('.'), "{finding:?}");
-            assert!(finding.help.is_none_or(|help| help.ends_with('.')));
+            assert!(finding.help.is_none_or(|help| help.plain().ends_with('.')));
         }
     }
 }

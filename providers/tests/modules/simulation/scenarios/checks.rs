@@ -30,7 +30,10 @@ pub(super) async fn assert_findings(run: &Run, expected: &[&str]) -> String {
         assert_eq!(is_reported, in_plan, "{}", text(planned));
     }
     assert_advice_needs_no_state(&run.bench).await;
-    findings.into_iter().map(|of| of.diagnostic.detail + &of.diagnostic.help.unwrap()).collect()
+    findings
+        .into_iter()
+        .map(|of| of.diagnostic.detail + &of.diagnostic.help.unwrap().plain())
+        .collect()
 }
 
 fn disk(megabytes: u64, inodes: u64) -> Disk {

@@ -457,7 +457,15 @@ async fn second_cluster_is_reported_although_its_hosts_refuse_ssh() {
                 Vec::from_iter(found.iter().map(|of| of.name)),
                 ["former_member_serving"; 2]
             );
-            assert!(found[0].diagnostic.help.as_ref().unwrap().starts_with("Power that host off"));
+            assert!(
+                found[0]
+                    .diagnostic
+                    .help
+                    .as_ref()
+                    .unwrap()
+                    .plain()
+                    .starts_with("Power that host off")
+            );
             (1..3).for_each(|host| run.kill_host(host));
             assert_findings(run, &[]).await;
             Ok(())
