@@ -33,7 +33,9 @@ impl Configured {
     /// Converts a validation failure to a diagnostic that points to the offending attribute.
     pub fn refused(&self, refusal: Refusal, address: &dyn std::fmt::Display) -> Diagnostic {
         let span = refusal.attr.and_then(|attr| self.places.attr(attr));
-        let diagnostic = Secrets::of(&self.typed).redact_diagnostic(refusal.diagnostic);
+        let mut diagnostic = Secrets::of(&self.typed).redact_diagnostic(refusal.diagnostic);
+        let is_set = |name: &str| self.places.has_input(name);
+        diagnostic.help = diagnostic.help.map(|help| help.with_inputs(is_set));
         diagnostic.about(address.to_string()).at(span.or(self.places.header))
     }
 }

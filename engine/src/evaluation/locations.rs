@@ -22,13 +22,21 @@ pub struct Locations {
     /// exists only in the state.
     pub header: Option<Span>,
     attrs: BTreeMap<Text, Span>,
+    /// The names that the user has set: in the call of a built-in module, or else in the block.
+    inputs: BTreeSet<Text>,
     in_builtin_module: bool,
 }
 
 impl Locations {
     /// Returns empty locations, for a block that is not in the configuration.
     pub(crate) fn none(addr: ConfigAddr) -> Locations {
-        Locations { addr, header: None, attrs: BTreeMap::new(), in_builtin_module: false }
+        Locations {
+            addr,
+            header: None,
+            attrs: BTreeMap::new(),
+            inputs: BTreeSet::new(),
+            in_builtin_module: false,
+        }
     }
 
     pub(super) fn of(config: &Config, module: &ModulePath, block: &Block) -> Locations {
@@ -42,6 +50,11 @@ impl Locations {
             addr: ConfigAddr { module: module.clone(), block: block.addr.clone() },
             header: Some(caller.map_or(block.span, |(_, call)| call.span)),
             attrs: attrs.collect(),
+            inputs: caller
+                .map_or(&block.attrs, |(_, call)| &call.arguments)
+                .keys()
+                .cloned()
+                .collect(),
             in_builtin_module: caller.is_some(),
         }
     }
@@ -49,6 +62,11 @@ impl Locations {
     /// Returns the location that sets an attribute, or `None` if it is unset.
     pub fn attr(&self, name: &str) -> Option<Span> {
         self.attrs.get(name).copied()
+    }
+
+    /// Returns true if the user has set an input of this name for the block.
+    pub(super) fn has_input(&self, name: &str) -> bool {
+        self.inputs.contains(name)
     }
 
     /// Returns true for an argument of a built-in module. Several attributes may derive from one

@@ -85,6 +85,28 @@ async fn every_plan_warns_about_full_database() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn refused_upgrade_names_the_input_in_use() {
+    for (module, input, setting) in [
+        ("static-pod", "etcd_version", r#""3.5.36""#),
+        ("static-pod", "image", r#""registry.k8s.io/etcd:3.5.36-0""#),
+        ("systemd", "etcd_version", r#""3.5.36""#),
+        ("systemd", "binary_version", "\"3.5.36\"\n packages = []"),
+    ] {
+        let (fakes, _) = simulated();
+        for (name, _) in MEMBERS {
+            healthy_host(&fakes, name).put("/usr/local/bin/etcd", 0o755, b"etcd 3.5.36");
+        }
+        let bench = Bench::with(Hosts::with_fakes(fakes));
+        let old = hcl(&format!("{input} = {setting}")).replace("static-pod", module);
+        bench.apply(&old).await;
+        let new = old.replace("3.5.36", "3.7.4");
+        let refused = bench.attempt_with_diagnostics(&new, Goal::Converge.into(), false).await;
+        let why = crate::text(&refused.err().unwrap());
+        assert!(why.contains(&format!("first: set `{input}`, and apply.")), "{why}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn down_member_causes_warning_but_no_change() {
     let (fakes, simulation) = simulated();
     MEMBERS.iter().for_each(|(name, _)| drop(healthy_host(&fakes, name)));

@@ -4,6 +4,7 @@
 //! These rules are applied while planning, not by the verifier, because a verdict also selects
 //! steps, such as enabling a downgrade, and its errors point at an attribute.
 
+use quorate_engine::advice::{Help, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::resource::{PlanRequest, Refusal};
 
@@ -123,7 +124,7 @@ pub(crate) fn check(
     }
     let Some(old) = release_in(before) else { return Ok(Some(unchecked(before, after))) };
     let Some(new) = release_in(after) else { return Ok(Some(unchecked(before, after))) };
-    let refused = |summary, detail, help, next| {
+    let refused = |summary, detail, help: Help, next| {
         Err(Refusal::of("image", Diagnostic::error(summary, detail).help(help).next(next)))
     };
     // The cluster version, and so the data, is not newer than the target release.
@@ -247,13 +248,15 @@ pub(crate) fn may_join(
     Err(Refusal::of("image", refused.next(next)))
 }
 
-/// Returns the advice to upgrade to an intermediate release, in terms of the module's inputs.
-fn upgrade_first(runner: RunnerKind, first: EtcdRelease) -> String {
-    let how = match runner {
+/// Returns the advice to upgrade to an intermediate release, with the input that is in use.
+fn upgrade_first(runner: RunnerKind, first: EtcdRelease) -> Help {
+    let if_unset = match runner {
         RunnerKind::Kubelet => "keep `kubernetes_version` and set `image`",
         RunnerKind::Systemd => "set `etcd_version` or `package_versions`",
     };
-    format!("Upgrade to etcd {first} first: {how}, and apply. Then continue the upgrade.")
+    let inputs = ["etcd_version", "image", "package_versions", "binary_version", "version"];
+    let how = Help::input_in_use("set", &inputs, if_unset);
+    help!("Upgrade to etcd {first} first: {}, and apply. Then continue the upgrade.", how)
 }
 
 fn risky(runner: RunnerKind, old: EtcdRelease, new: EtcdRelease, first: EtcdRelease) -> Diagnostic {

@@ -1,5 +1,7 @@
 //! Checks for etcd images that are unsafe or incompatible with the Kubernetes version.
 
+use quorate_engine::advice::{Help, help};
+
 use crate::etcd::spec::flags::EtcdImage;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::kube::version::KubernetesVersion;
@@ -41,8 +43,10 @@ pub fn corrupts_data(etcd: &EtcdVersion) -> Option<Finding> {
 pub fn end_of_life(etcd: &EtcdVersion) -> Option<Finding> {
     let release = etcd.release();
     let detail = format!("etcd {release} no longer gets security or bug fixes.");
-    let help = "Set `etcd_version` to a supported release. Upgrade an existing cluster one minor \
-                version at a time.";
+    let help = help!(
+        "{} to a supported release. Upgrade an existing cluster one minor version at a time.",
+        version_input("Set")
+    );
     let finding = Finding::warning("etcd version is end-of-life", detail).help(help);
     let is_end_of_life = match release.known_minor() {
         Some(minor) => !minor.is_supported,
@@ -64,8 +68,14 @@ pub fn advisories(etcd: &EtcdVersion) -> Option<Finding> {
     Some(Finding::warning("etcd version has known bugs", detail).help(upgrade(etcd)))
 }
 
-fn upgrade(etcd: &EtcdVersion) -> String {
-    format!("Use etcd {}, for example with `etcd_version`.", etcd.release().newest())
+fn upgrade(etcd: &EtcdVersion) -> Help {
+    let newest = etcd.release().newest();
+    help!("Use etcd {newest}, for example {}.", version_input("with"))
+}
+
+/// Names the input that selects any release. The modules reject `etcd_version` beside the others.
+fn version_input(lead: &str) -> Help {
+    Help::input_in_use(lead, &["image", "binary_version"], &format!("{lead} `etcd_version`"))
 }
 
 fn too_new(version: KubernetesVersion, etcd: &EtcdVersion) -> Option<Finding> {
