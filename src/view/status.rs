@@ -27,7 +27,7 @@ const WIDTH: usize = 100;
 pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> io::Result<()> {
     let title = match &cluster.id {
         Some(id) => &format!("Cluster {id}, seen from {}:", cluster.seen_from),
-        None => "These members are unreachable. The details come from their hosts and the state:",
+        None => "These members do not respond. The details come from their hosts and the state:",
     };
     page.line(page.paint(Tone::Bold, clean(title)))?;
     page.gap()?;
@@ -97,7 +97,7 @@ pub fn conditions(clusters: &[ClusterStatus]) -> Vec<Help> {
     let mut lines = Vec::new();
     if !names.is_empty() {
         lines.push(help!(
-            "Unreachable, and listed by no cluster that responds: {}.",
+            "Not responding, and listed by no cluster that responds: {}.",
             clean(&names.join(", ")).into_owned()
         ));
     }
@@ -162,12 +162,20 @@ pub fn condition(cluster: &ClusterStatus) -> Help {
         } else {
             help!("run: {}", Quorate::Restore)
         };
-        let down = clean(&down.join(", ")).into_owned();
-        help!(
-            "\nTo regain quorum, bring back {missing} of: {down}.\nIf they are permanently lost, \
-             {}",
-            recovery
-        )
+        let startable = cluster.down_with_data();
+        let names = clean(&startable.join(", ")).into_owned();
+        if startable.len() < missing {
+            help!(
+                "\nToo few members have data to regain quorum.\nIf that data is lost, {}",
+                recovery
+            )
+        } else {
+            help!(
+                "\nTo regain quorum, bring back {missing} of: {names}.\nIf they are permanently \
+                 lost, {}",
+                recovery
+            )
+        }
     } else if !cluster.alarms().is_empty() {
         "\nAn alarm is active, so it rejects all writes."
     } else {
@@ -283,7 +291,7 @@ mod tests {
         assert_eq!(
             String::from_utf8(out).unwrap(),
             "\
-These members are unreachable. The details come from their hosts and the state:
+These members do not respond. The details come from their hosts and the state:
 
   NAME  HEALTH     CERT EXPIRES
   a     unhealthy  expired 3 days ago
@@ -331,7 +339,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
         assert_eq!(
             conditions(&[cluster, removed.clone()]),
             [
-                "Unreachable, and listed by no cluster that responds: c.",
+                "Not responding, and listed by no cluster that responds: c.",
                 "Cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
             ]
             .map(Help::from)
@@ -387,6 +395,10 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
         assert!(
             condition(&alone).contains("no quorum.\nTo regain quorum, bring back 1 of: etcd-1")
         );
+        alone.members[1].has_lost_data = true;
+        assert!(condition(&alone).plain().contains("bring back 1 of: c."));
+        alone.members[2].has_lost_data = true;
+        assert!(condition(&alone).plain().contains("no quorum.\nToo few members have data"));
         cluster.members[1].alarms = [Alarm::NoSpace].into();
         assert!(condition(&cluster).ends_with("it rejects all writes."));
         assert_eq!(cells(&cluster.members[1], 0)[2], "alarm NOSPACE");

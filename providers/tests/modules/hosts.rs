@@ -235,7 +235,7 @@ async fn member_with_corrupt_data_is_replaced() {
 
 /// Certificates are read from the hosts, even if they have expired and no member is reachable.
 #[tokio::test(start_paused = true)]
-async fn status_lists_unreachable_members() {
+async fn status_lists_stopped_members() {
     let (bench, _, simulation) = three_members().await;
     ALL[..3].iter().for_each(|(name, _)| simulation.kill(name));
     let (found, failed) = status(&bench).await;
@@ -245,7 +245,7 @@ async fn status_lists_unreachable_members() {
     for member in &found[0].members {
         assert_eq!(
             (member.error.as_deref(), member.certificates.len()),
-            (Some("is unreachable"), 5)
+            (Some("is not running"), 5)
         );
     }
 }

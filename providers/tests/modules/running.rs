@@ -115,7 +115,7 @@ async fn down_member_causes_warning_but_no_change() {
     simulation.kill("infra1");
     let planned = bench.plan(&hcl("")).await;
     assert_eq!(planned.changes, [""; 0]);
-    assert!(planned.warnings.contains("infra1 is unreachable."), "{}", planned.warnings);
+    assert!(planned.warnings.contains("infra1 is not running."), "{}", planned.warnings);
 }
 
 #[tokio::test(start_paused = true)]

@@ -41,7 +41,7 @@ fn unhealthy_members_of(view: &View<'_>, object: &Value) -> Option<Problem> {
     let first_status = members.iter().find_map(|observed| observed.state.api.status.as_ref().ok());
     let mut witness = None;
     let mut rows = Vec::new();
-    for Observation { member, state, denials, .. } in members {
+    for observed @ Observation { member, state, denials, .. } in members {
         // A denial says nothing about health, and `permissions_missing` reports it.
         if !denials.is_empty() {
             continue;
@@ -52,6 +52,8 @@ fn unhealthy_members_of(view: &View<'_>, object: &Value) -> Option<Problem> {
         };
         let why = if is_in_other_cluster {
             "reports another cluster ID than its peers".to_owned()
+        } else if let Some(why) = observed.why_down() {
+            why.to_owned()
         } else if let Err(why) = state.api.health() {
             why
         } else if state.api.is_learner() {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_engine::advice::{Help, Quorate, help};
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
@@ -22,25 +22,6 @@ const ELECTION: Duration = Duration::from_secs(3);
 
 const LOST: &str = "No reachable member has quorum";
 const UNCONFIRMED: &str = "Quorum cannot be confirmed";
-
-fn regain_quorum_help() -> Help {
-    help!(
-        "Bring the hosts back with their data disks mounted, check that they can reach each other, \
-         and run `{}` to start their members. `{}` says why a member is down. If a majority is \
-         permanently lost, run `{}` to recover the cluster from the remaining members.",
-        Quorate::Apply,
-        Quorate::Status,
-        Quorate::Restore
-    )
-}
-
-fn restore_snapshot_help() -> Help {
-    help!(
-        "Check that these are the right hosts, with their disks mounted. If the data is lost, run \
-         `{}`, or pass a snapshot in place of `latest`.",
-        Quorate::Restore.with("latest")
-    )
-}
 
 /// Observes the members for a plan, which must not fail because of an election. Skips the hosts
 /// that have `failed`.
@@ -153,13 +134,48 @@ fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
     if may_be_serving >= majority(size) {
         return Some(unconfirmed(view, &members)?.seen_by(witness));
     }
-    // A member's data may be newer than any snapshot, so a snapshot is advised only if no member
-    // has any.
-    let observations = members.iter().filter_map(|member| view.observation(member));
-    let without_data = observations.filter(|observed| observed.has_lost_data()).count();
-    let help = if without_data >= size { restore_snapshot_help() } else { regain_quorum_help() };
+    let help = outage_help(view, &members, size);
     let detail = format!("None of these members is known to accept writes:{}", rows.concat());
     Some(Problem::new(LOST, detail, help).of_kind(ErrorKind::NoQuorum).seen_by(witness))
+}
+
+/// Returns the way out of an outage of a cluster with `size` voters. It must fit what the finding
+/// says about each of the `members`.
+fn outage_help(view: &View<'_>, members: &[&MemberHost], size: usize) -> Help {
+    let observations = members.iter().filter_map(|member| view.observation(member));
+    let without_data = observations.filter(|observed| observed.has_lost_data()).count();
+    let may_have_data = size.saturating_sub(without_data);
+    // A member's data may be newer than any snapshot, so a snapshot is advised only if no member
+    // has any.
+    if may_have_data == 0 {
+        return help!(
+            "Check that these are the right hosts, with their disks mounted. If the data is lost, \
+             run `{}`, or pass a snapshot in place of `latest`.",
+            Quorate::Restore.with("latest")
+        );
+    }
+    let do_all_hosts_respond = members.iter().all(|member| view.observation(member).is_some());
+    let first = if do_all_hosts_respond {
+        "Make sure that the hosts have their data disks mounted"
+    } else {
+        "Bring the hosts back with their data disks mounted"
+    };
+    // No apply can help: a member without data joins only a cluster that has quorum.
+    if may_have_data < majority(size) {
+        return help!(
+            "Too few members have data to form a quorum. {first}. If the data is lost, run `{}` to \
+             recover the cluster from the remaining members.",
+            Quorate::Restore
+        );
+    }
+    help!(
+        "{first}, check that they can reach each other, and run `{}` to start their members. `{}` \
+         says why a member is down. If a majority is permanently lost, run `{}` to recover the \
+         cluster from the remaining members.",
+        Quorate::Apply.scope(Scope::AsWritten),
+        Quorate::Status,
+        Quorate::Restore
+    )
 }
 
 /// Returns `None` if the member has a leader, or if its condition is unknown.
@@ -171,14 +187,7 @@ fn why_not_serving(view: &View<'_>, member: &MemberHost) -> Option<&'static str>
     if observed.has_leader == Some(false) {
         return Some("runs without quorum");
     }
-    if observed.has_lost_data() {
-        return Some("has no data");
-    }
-    // After an unfinished change, the member may run in another directory than the one checked.
-    if observed.state.is_stopped && !member.is_changing {
-        return Some("is not running");
-    }
-    None
+    observed.why_down()
 }
 
 /// Reports a cluster in which no member is known to serve, although a majority may.
@@ -202,7 +211,8 @@ fn unconfirmed(view: &View<'_>, members: &[&MemberHost]) -> Option<Problem> {
             return None;
         }
         // A healthy voter would have proven quorum.
-        let why = observed.state.api.health().err().unwrap_or_else(|| "is a learner".to_owned());
+        let why = observed.why_down().map(str::to_owned).or(observed.state.api.health().err());
+        let why = why.unwrap_or_else(|| "is a learner".to_owned());
         rows += &format!("\n  - {}: {why}", member.name);
     }
     let detail = format!("None of these members is known to accept writes:{rows}");

@@ -94,6 +94,8 @@ pub struct MemberStatus {
     pub alarms: BTreeSet<Alarm>,
     /// Why the member is unreachable or unhealthy.
     pub error: Option<String>,
+    /// True if the member's host shows that its data is gone, so that it cannot just be started.
+    pub has_lost_data: bool,
     /// The last log message of a member that has exited, and the remediation if one is known.
     pub exit_log: Option<(Quote, Option<Advice>)>,
     /// True if the member runs, but its host could not start it again. Only a report sets this.
@@ -117,6 +119,15 @@ impl ClusterStatus {
     pub fn down(&self) -> Vec<&str> {
         let down = self.members.iter().filter(|member| member.votes && member.version.is_empty());
         down.filter(|member| !member.is_healthy).map(MemberStatus::label).collect()
+    }
+
+    /// Returns the members that are [down](Self::down), but may still have their data.
+    pub fn down_with_data(&self) -> Vec<&str> {
+        let mut down = self.down();
+        for member in self.members.iter().filter(|member| member.has_lost_data) {
+            down.retain(|label| *label != member.label());
+        }
+        down
     }
 
     /// Returns the voting members that run, but could not start again.
@@ -320,13 +331,18 @@ impl HostReport {
         self.received.map(|bytes| format!("is receiving a snapshot ({} so far)", size(bytes)))
     }
 
+    /// Returns why the member does not respond, if its host shows the cause.
+    fn cause(&self) -> Option<String> {
+        self.receiving().or_else(|| self.observed.why_down().map(str::to_owned))
+    }
+
     /// Returns why the member does not respond.
     fn error(&self) -> Option<String> {
         // The query would blame a missing file of kubeadm's, which this member never had.
         if self.observed.member.is_idle_unit {
             return Some("has etcd.service, but no running etcd was found".to_owned());
         }
-        self.receiving().or_else(|| self.observed.state.api.list.clone().err())
+        self.cause().or_else(|| self.observed.state.api.list.clone().err())
     }
 
     /// Returns the member's status from its host and the state alone.
@@ -336,6 +352,7 @@ impl HostReport {
             client_url: self.observed.member.endpoint.clone().unwrap_or_default(),
             location: Some(self.observed.member.location()),
             error: self.error(),
+            has_lost_data: self.observed.has_lost_data(),
             certificates: self.observed.certificates.clone(),
             exit_log: self.exit_log.clone(),
             ..MemberStatus::default()
@@ -357,7 +374,11 @@ impl HostReport {
                 continue;
             };
             member.certificates.clone_from(&report.observed.certificates);
-            member.error = report.receiving().or(member.error.take());
+            // The member may have started between the query of its host and that of its peer.
+            let has_responded = !member.version.is_empty();
+            let cause = if has_responded { report.receiving() } else { report.cause() };
+            member.error = cause.or(member.error.take());
+            member.has_lost_data = !has_responded && report.observed.has_lost_data();
             member.exit_log.clone_from(&report.exit_log);
         }
         members.sort_by(|left, right| left.name.cmp(&right.name));

@@ -123,6 +123,24 @@ impl Observation {
             && self.state.missing_mount.is_none()
             && self.state.api.status.is_err()
     }
+
+    /// Returns what the host shows about a member that does not respond, or `None` if it shows no
+    /// cause. Every report uses this, so that none calls the member unreachable beside it.
+    pub fn why_down(&self) -> Option<&'static str> {
+        if self.state.api.status.is_ok() {
+            return None;
+        }
+        if self.has_lost_data() {
+            return Some("has no data");
+        }
+        // After an unfinished change, the member may run in another directory than the one checked.
+        // Without a state, that directory is a guess.
+        let is_directory_known = !self.member.is_changing && self.member.addr.is_some();
+        if self.state.is_stopped && is_directory_known {
+            return Some("is not running");
+        }
+        None
+    }
 }
 
 /// Returns the flags in a manifest, or `None` if it is missing or invalid.

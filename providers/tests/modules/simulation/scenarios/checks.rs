@@ -1,13 +1,14 @@
 //! `plan` and `status` report the same findings, and their advice works.
 
+use quorate_engine::advice::Quorate;
 use quorate_engine::world::Disk;
 use quorate_providers::etcd::health::checks::{CHECKS, Check};
-use quorate_providers::etcd::health::report::{Request, report};
+use quorate_providers::etcd::health::report::{Report, Request, report};
 
 use super::super::outages::Outage;
 use super::*;
 use crate::hosts::member_hosts;
-use crate::status::assert_advice_needs_no_state;
+use crate::status::{assert_advice_needs_no_state, status};
 
 async fn systemd(steps: fn(&mut Run) -> ScenarioFuture<'_>) {
     scenario_from(3, |desired| (desired.is_systemd, desired.release) = (true, 2), steps).await;
@@ -130,6 +131,31 @@ async fn outage_is_stated_with_both_remedies() {
             run.kill_host(1);
             let found = assert_findings(run, &["quorum_lost", "member_down"]).await;
             assert!(found.contains("Bring the hosts back") && found.contains("`quorate restore`"));
+            Ok(())
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_without_data_on_reachable_hosts_get_one_account() {
+    systemd(|run| {
+        Box::pin(async move {
+            (1..3).for_each(|host| reinstall(run, host));
+            let Report { clusters, findings, .. } = status(&run.bench, &*run.bench.hosts).await;
+            let outage = findings.iter().find(|finding| finding.name == "quorum_lost").unwrap();
+            assert_eq!(clusters[0].down().len(), 2);
+            assert!(clusters[0].down_with_data().is_empty());
+            for member in &clusters[0].members[1..] {
+                assert_eq!(member.error.as_deref(), Some("has no data"));
+                assert!(
+                    outage.diagnostic.detail.contains(&format!("{}: has no data", member.name))
+                );
+            }
+            let help = outage.diagnostic.help.as_ref().unwrap();
+            assert!(!help.plain().contains("Bring the hosts back"), "{help:?}");
+            let advised = Vec::from_iter(help.commands().map(|command| command.subcommand));
+            assert_eq!(advised, [Quorate::Restore]);
             Ok(())
         })
     })
