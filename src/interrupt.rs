@@ -142,7 +142,7 @@ fn release_and_exit(lease: Option<&dyn Lease>, hosts: &Hosts) {
     // Unlike a file lock, a remote lock would outlive the process.
     if let Some(Err(error)) = lease.map(Lease::release) {
         let Diagnostic { detail, help, .. } = state_failed(&error);
-        print_notice(&format!("{detail}\n{}", help.unwrap_or_default()));
+        print_notice(&format!("{detail}\n{}", help.unwrap_or_default().plain()));
     }
     print_notice("Interrupted. Nothing was changed.");
     std::process::exit(i32::from(Exit::Interrupted.code()));

@@ -225,7 +225,7 @@ mod tests {
     fn more_members_are_advised_only_if_all_configured_ones_have_joined() {
         let voter = MemberStatus { votes: true, is_healthy: true, ..MemberStatus::default() };
         let cluster = ClusterStatus { members: vec![voter; 2], ..ClusterStatus::default() };
-        assert!(advice(&cluster, true).is_some_and(|line| line.contains("at least three")));
+        assert!(advice(&cluster, true).is_some_and(|line| line.plain().contains("at least three")));
         assert_eq!(advice(&cluster, false), None);
     }
 }

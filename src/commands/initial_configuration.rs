@@ -128,7 +128,9 @@ pub fn write(
         // These are warnings, because the inputs that they name belong in the file written below.
         let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
         let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
-        unmet.extend(kubernetes.check(hosts).await.into_iter().map(|error| error.help(help)));
+        unmet.extend(
+            kubernetes.check(hosts).await.into_iter().map(|error| error.help(help.clone())),
+        );
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         Ok((facts, runner))
     })?;

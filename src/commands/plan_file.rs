@@ -125,7 +125,7 @@ pub fn refuse_flags(work: &WorkArgs, command: Command) -> Result<(), Diagnostic>
             "Planning options with a saved plan",
             "The options -target, -exclude, -replace and -renew-only only affect \
              planning. A saved plan cannot be modified.",
-            "Remove the options, or create a new plan with them.",
+            help!("Remove the options, or create a new plan with them."),
         ),
         Command::Apply | Command::Restore => return Ok(()),
     };

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
+use quorate_engine::advice::help;
 use quorate_engine::apply::{Progress, Stop as StopSignal};
 use quorate_engine::checks::Checks as _;
 use quorate_engine::plan::{Safeguards, Target};
@@ -141,9 +142,9 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
                 None => format!("The rolling {command} of {members} is complete."),
                 Some(problem) => format!("The rolling {command} of {members} is done. {problem}"),
             };
-            lines.insert(0, line);
+            lines.insert(0, line.into());
         } else if !left.is_empty() {
-            lines.push(format!("Not done: {left}. The same command continues there."));
+            lines.push(help!("Not done: {left}. The same command continues there."));
         }
         condition::write(&mut context.ui.last_page(), &lines)?;
         result.map(|()| if problem.is_none() { Exit::Success } else { Exit::World })

@@ -171,7 +171,7 @@ fn dropped_keys(
         help!(
             "The previous state stays in {} only until the next change. To keep a copy of the \
              keys, put it back now with `{}`, and run:",
-            locked.backup().display(),
+            locked.backup().display().to_string(),
             Quorate::StatePush.with_all(["-force", "FILE"])
         )
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::world::{Host, Op};
 use serde_json::Value as Json;
@@ -88,6 +89,8 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
             new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
         is_similar && new.change.action() == Action::Create
     });
-    let hint = successor.map_or("", |_| help!(" (to rename it instead, first run `{}`)", Quorate::StateMv));
+    let hint = successor.map_or(String::new(), |_| {
+        help!(" (to rename it instead, first run `{}`)", Quorate::StateMv).plain()
+    });
     Some(format!("{}{hint}", keys.description))
 }

@@ -135,7 +135,7 @@ pub fn steps_without_state(
         }
     }
     if clusters.iter().all(|cluster| cluster.id.is_none()) {
-        lines.push("Only this host was queried. Members on other hosts may respond.".to_owned());
+        lines.push(help!("Only this host was queried. Members on other hosts may respond."));
     }
     lines.push(help!(
         "If you have the cluster's configuration, run \"{}\" there instead.",
@@ -145,14 +145,14 @@ pub fn steps_without_state(
     lines.push(if unhealthy.is_empty() {
         help!("If you have none, run: {}", Quorate::Adopt.with(destination.to_string()))
     } else {
-        format!("If you have none, see {REPAIR_GUIDE}.")
+        help!("If you have none, see {REPAIR_GUIDE}.")
     });
     lines
 }
 
 /// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
 pub fn condition(cluster: &ClusterStatus) -> Help {
-    let Some(id) = &cluster.id else { return "No member responds.".to_owned() };
+    let Some(id) = &cluster.id else { return help!("No member responds.") };
     let voters = cluster.voters();
     let down = cluster.down();
     let missing = majority(voters).saturating_sub(voters - down.len());
@@ -177,7 +177,7 @@ pub fn condition(cluster: &ClusterStatus) -> Help {
             )
         }
     } else if !cluster.alarms().is_empty() {
-        "\nAn alarm is active, so it rejects all writes."
+        help!("\nAn alarm is active, so it rejects all writes.")
     } else {
         Help::default()
     };
@@ -393,14 +393,16 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             member("etcd-1.eu-west-1.example.org", false, Some(&"timed out ".repeat(20)));
         assert!(shown(&alone).lines().all(|line| line.len() <= 100), "{}", shown(&alone));
         assert!(
-            condition(&alone).contains("no quorum.\nTo regain quorum, bring back 1 of: etcd-1")
+            condition(&alone)
+                .plain()
+                .contains("no quorum.\nTo regain quorum, bring back 1 of: etcd-1")
         );
         alone.members[1].has_lost_data = true;
         assert!(condition(&alone).plain().contains("bring back 1 of: c."));
         alone.members[2].has_lost_data = true;
         assert!(condition(&alone).plain().contains("no quorum.\nToo few members have data"));
         cluster.members[1].alarms = [Alarm::NoSpace].into();
-        assert!(condition(&cluster).ends_with("it rejects all writes."));
+        assert!(condition(&cluster).plain().ends_with("it rejects all writes."));
         assert_eq!(cells(&cluster.members[1], 0)[2], "alarm NOSPACE");
     }
 }

@@ -48,7 +48,7 @@ impl Scenario {
         let printed = words(&format!("{}{}", run.out, run.err));
         assert!(
             printed.contains(&words(&advice.help().plain())),
-            "{advice}\n{}\n{}",
+            "{advice:?}\n{}\n{}",
             run.out,
             run.err
         );

@@ -134,7 +134,10 @@ fn unknown_attribute(input: &str, ty: &Type, value: &Value) -> Option<Diagnostic
         let contained = known.iter().find(|name| key.contains(**name));
         let help =
             did_you_mean(key, &known).or(contained.map(|name| format!("Did you mean {name:?}?")));
-        Some(Diagnostic { help, ..Diagnostic::error("Unsupported attribute", detail) })
+        Some(Diagnostic {
+            help: help.map(Into::into),
+            ..Diagnostic::error("Unsupported attribute", detail)
+        })
     })
 }
 

@@ -232,11 +232,14 @@ impl UnsafeChange {
             }
             UnsafeChange::QuorumLost { .. } => regain_quorum_help(),
             UnsafeChange::NoQuorum { .. } | UnsafeChange::OthersDown { .. } => {
-                "First bring the members that are down back online; starting a member is always \
-                 allowed. If a member's host is permanently lost, remove it from the configuration."
+                help!(
+                    "First bring the members that are down back online; starting a member is \
+                     always allowed. If a member's host is permanently lost, remove it from the \
+                     configuration."
+                )
             }
             UnsafeChange::LastMember { .. } => {
-                "Add the replacement member first, and remove this one in a later plan."
+                help!("Add the replacement member first, and remove this one in a later plan.")
             }
             UnsafeChange::NotListed { .. } => {
                 help!(

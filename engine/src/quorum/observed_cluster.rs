@@ -9,7 +9,7 @@ use super::lineage::{ClusterRecord, is_split};
 use super::topology::{ListEntry, MemberIdentity, MembershipOf, match_members};
 use super::{Cluster, ClusterId, Member, MemberId, MemberIds};
 use crate::addr::InstanceAddr;
-use crate::advice::{AdvisedCommand, Help};
+use crate::advice::{AdvisedCommand, Help, Quorate};
 use crate::checks::ClusterObject;
 use crate::diag::Diagnostic;
 use crate::lost_host::Remains;
@@ -110,7 +110,7 @@ pub trait Membership: Send + Sync {
 
     /// Returns the command that removes the member with this ID manually, for use in messages.
     fn remove_command(&self, id: &str) -> AdvisedCommand {
-        format!("{} member remove {id}", self.executable())
+        Quorate::Etcdctl.with_all(["member", "remove", id])
     }
 
     /// Returns advice for a member that runs but rejects requests, as complete sentences.

@@ -371,7 +371,7 @@ fn a_learner_becomes_a_voter_only_by_promotion() {
 fn restore_is_advised_only_without_quorum() {
     for (before, is_advised) in [("a* b c-", false), ("a~ b- c-", true)] {
         let before = cluster(before);
-        let advice = before.after(&step(Join, "d")).unwrap_err().remediation(&before);
+        let advice = before.after(&step(Join, "d")).unwrap_err().remediation(&before).plain();
         assert_eq!(advice.contains("quorate restore"), is_advised, "{advice}");
     }
 }

@@ -69,12 +69,7 @@ impl ServiceApi for EtcdClient {
                 }
             };
             if let Some(denial) = Denial::of(&reply) {
-                return Err(refused(
-                    caller,
-                    &change,
-                    &denial.to_string(),
-                    &Denial::help([&denial]),
-                ));
+                return Err(refused(caller, &change, &denial.to_string(), Denial::help([&denial])));
             }
             let why = match requests::success_body(&reply) {
                 Ok(_) if completes_change => return Ok(Reply::Done),
@@ -230,5 +225,5 @@ impl Session<'_> {
 
 fn refused(caller: &Caller, change: &Change, why: &str, help: impl Into<Help>) -> WorldError {
     let detail = format!("Cannot {change} (request sent from {}): {why}.", caller.host);
-    error::world("Cluster change failed", detail, &format!("No later steps were started. {help}"))
+    error::world("Cluster change failed", detail, help!("No later steps were started. ") + help)
 }

@@ -128,7 +128,7 @@ pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Dia
          have. A rebuilt control plane could not read that data."
     );
     let help = if key.starts_with("kms:") {
-        "KMS providers are unsupported. Back up and recover the control plane yourself."
+        help!("KMS providers are unsupported. Back up and recover the control plane yourself.")
     } else {
         help!(
             "If a node still has the key, capture it with `{}`. Otherwise use a newer copy of the \

@@ -18,7 +18,7 @@
 use std::sync::{Arc, LazyLock};
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::advice::{Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::resource::{
@@ -328,7 +328,7 @@ const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key, or
 ///
 /// A rotation starts with an apply, which a missing certificate of an adopted member blocks. A
 /// client certificate names no host, so another one can stand in until then.
-fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> String {
+fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> Help {
     let is_client = matches!(
         profile::profile(wanted),
         Ok(Profile::HealthcheckClient | Profile::ApiserverEtcdClient)
@@ -346,7 +346,7 @@ fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> String {
             Quorate::Adopt
         );
     }
-    WITHOUT_KEY.to_owned()
+    WITHOUT_KEY.into()
 }
 
 /// Returns `PATH on HOST` for a certificate.

@@ -168,15 +168,15 @@ impl Terminal<'_> {
     fn caution(&self, snapshot: &Snapshot) -> Option<Help> {
         match self.source {
             Some(SnapshotSource::Bucket(_)) if matches!(self.dating, Dating::KnownSince(_)) => {
-                Some(
+                Some(help!(
                     "Anyone who could write to the bucket before this snapshot became known could \
-                     have created it.",
-                )
+                     have created it."
+                ))
             }
-            Some(SnapshotSource::Bucket(_)) => Some(
+            Some(SnapshotSource::Bucket(_)) => Some(help!(
                 "This snapshot is not known. Anyone who can write to the bucket could have created \
-                 it just now. After an attack, choose one that was known before.",
-            ),
+                 it just now. After an attack, choose one that was known before."
+            )),
             _ if !snapshot.has_checksum => Some(help!(
                 "This file has no checksum because it was copied from a member's data directory. \
                  It may lack the latest writes or be damaged. Check it with `{}`.",

@@ -272,7 +272,7 @@ impl<'a> Loader<'a> {
                     Quorate::Init.with("NAME=ADDRESS...")
                 )
             } else {
-                "Check the module's `source`."
+                help!("Check the module's `source`.")
             };
             self.diags.error(Diagnostic::error("No configuration files", detail).help(help));
         }

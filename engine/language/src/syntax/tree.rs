@@ -86,7 +86,7 @@ fn explain(text: &str, source: SourceId, error: SyntaxError) -> Box<Diagnostic> 
         format!("Line {line}: {}", open.detail)
     });
     let problem = Diagnostic::error(summary, detail).at(Span::new(source, at));
-    Box::new(Diagnostic { help, ..problem })
+    Box::new(Diagnostic { help: help.map(Into::into), ..problem })
 }
 
 /// Converts an error of hcl-edit: invalid HCL, or valid HCL that exceeds one of its limits.

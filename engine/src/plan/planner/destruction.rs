@@ -186,7 +186,7 @@ impl Planner<'_> {
             paths.len() == 1 && !path.0.is_empty() && !is_still_declared
         });
         match whole_module {
-            Some(path) => format!(
+            Some(path) => help!(
                 "To stop managing it and leave the hosts as they are, replace the module block \
                  with:\n  removed {{\n    from = {path}\n    lifecycle {{ destroy = false }}\n  }}"
             ),

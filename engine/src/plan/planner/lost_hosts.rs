@@ -103,7 +103,7 @@ fn lost_host_warning(subject: &str, host: &Host, is_recorded: bool) -> Diagnosti
                 .with(Argument::Address(ModuleInstance::lost_host(&address).to_string()))
         )
     } else {
-        format!("If that machine becomes available again at {address}, wipe it.")
+        help!("If that machine becomes available again at {address}, wipe it.")
     };
     let next = NextStep::Wipe { host: address.to_string() };
     Diagnostic::warning("Host treated as permanently lost", detail).help(help).next(next)

@@ -418,7 +418,7 @@ fn split_brain_error(clusters: &BTreeMap<Text, ClusterId>) -> Diagnostic {
 ///
 /// A plan that also contains that change is refused as a whole, so the advice is to target only the
 /// starts.
-fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<String> {
+fn start_first(cluster: &ObservedCluster, refused: &InstanceAddr) -> Option<Help> {
     let running = cluster.running()?;
     let has_unreachable_member = cluster.members.values().any(|member| member.probe.is_none());
     if !has_unreachable_member {

@@ -110,7 +110,10 @@ pub fn copy(
 pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
     let help = match error.kind() {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            "Free up space for the uncompressed snapshot in .quorate, in the working directory."
+            help!(
+                "Free up space for the uncompressed snapshot in .quorate, in the working \
+                 directory."
+            )
         }
         _ => help!("Run `{}` to see the available snapshots.", Quorate::SnapshotList),
     };

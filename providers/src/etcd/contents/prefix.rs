@@ -84,12 +84,14 @@ pub fn export(snapshot: &OpenSnapshot, prefix: &[u8]) -> Result<PrefixExport, Di
     let (why, help) = if export.kubernetes > 0 {
         (
             "only Kubernetes objects",
-            "Written back as raw keys, they would bypass the API server's checks. Export them with \
-             -namespace=NAME. Cluster-scoped objects, such as ClusterRoles, cannot be exported: \
-             apply them from their source, or restore the whole snapshot.",
+            help!(
+                "Written back as raw keys, they would bypass the API server's checks. Export them \
+                 with -namespace=NAME. Cluster-scoped objects, such as ClusterRoles, cannot be \
+                 exported: apply them from their source, or restore the whole snapshot."
+            ),
         )
     } else if export.leased > 0 {
-        ("only keys with a lease", "Their clients write them again when they reconnect.")
+        ("only keys with a lease", help!("Their clients write them again when they reconnect."))
     } else {
         (
             "no keys",

@@ -22,9 +22,8 @@ use crate::pki::{Ca, RenewalWindow};
 const DAYS_LEFT: i64 = 14;
 
 fn renew_help() -> Help {
-help!("Run `{}` to renew it, and schedule that.", Quorate::Apply)
+    help!("Run `{}` to renew it, and schedule that.", Quorate::Apply)
 }
-
 
 /// Reads the API servers' `pki_certificate` objects from their hosts, where kubeadm may have
 /// renewed them. The error says why a certificate cannot be read.

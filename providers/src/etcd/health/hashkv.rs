@@ -106,7 +106,7 @@ fn by_hand(minority: &[String]) -> Help {
             Quorate::Status.with("-hashkv").with(Argument::Host("HOST".into()))
         );
     }
-    format!("Remove {} from the cluster, as {REPAIR_GUIDE} describes.", minority.join(", "))
+    format!("Remove {} from the cluster, as {REPAIR_GUIDE} describes.", minority.join(", ")).into()
 }
 
 /// Picks the source of a snapshot: a healthy voter outside any proven minority, preferably one that

@@ -111,14 +111,17 @@ fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate)
             )
         }
         // The components read their certificates at startup, and the kubelet starts them again.
-        Renewal::Kubeadm => "Run this as root on one node at a time. It restarts the node's API \
-                             server:\n  kubeadm certs renew all &&\n    kill $(pidof \
-                             kube-apiserver kube-controller-manager kube-scheduler)"
-            .to_owned(),
+        Renewal::Kubeadm => help!(
+            "Run this as root on one node at a time. It restarts the node's API server:\n  kubeadm \
+             certs renew all &&\n    kill $(pidof kube-apiserver kube-controller-manager \
+             kube-scheduler)"
+        ),
         Renewal::Kubelet if certificate.file.name == "kubelet.conf" => {
-            "That file embeds a certificate, which the kubelet does not rotate. To use the rotated \
-             one, run this as root on the node:\n  kubeadm init phase kubelet-finalize all"
-                .to_owned()
+            help!(
+                "That file embeds a certificate, which the kubelet does not rotate. To use the \
+                 rotated one, run this as root on the node:\n  kubeadm init phase kubelet-finalize \
+                 all"
+            )
         }
         // kubernetes.io: "Troubleshooting kubeadm", "Kubelet client certificate rotation fails".
         // Replacing the file that kubelet.conf names keeps the rotation working.
@@ -132,7 +135,8 @@ fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate)
              rm /root/kubelet.pem && systemctl restart kubelet",
             name = node.name,
             path = certificate.file.path,
-        ),
+        )
+        .into(),
         Renewal::Manual => help!(
             "Follow \"Manual Rotation of CA Certificates\" in the Kubernetes documentation, and \
              then run `{}`.",

@@ -155,10 +155,13 @@ fn exited(evidence: &Evidence<'_>) -> Problem {
                 .without_state(advice.without_state())
         }
         Some((_, Some(advice))) => problem(advice.help()).without_state(advice.without_state()),
-        Some((quote, None)) if quote.is_port_in_use => problem(format!(
-            "Stop the process that listens on that port. `ss -tlnp` on {} names it.",
-            member.host
-        )),
+        Some((quote, None)) if quote.is_port_in_use => problem(
+            format!(
+                "Stop the process that listens on that port. `ss -tlnp` on {} names it.",
+                member.host
+            )
+            .into(),
+        ),
         _ => {
             let log = read_log(member);
             problem(help!("Fix the cause, and run `{}`. {log}", Quorate::Apply)).without_state(

@@ -727,9 +727,12 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
     let (because, help) = match &observed.condition {
         ClusterCondition::Unknown(names) => (
             format!("the hosts of {} are unreachable and may hold a cluster", names.join(", ")),
-            "Bring the hosts back or fix their connection settings. A cluster is bootstrapped only \
-             after every host is confirmed to have no member data. If a host has never had a \
-             member, you can remove it from `members` for now, and add it once it responds.",
+            help!(
+                "Bring the hosts back or fix their connection settings. A cluster is bootstrapped \
+                 only after every host is confirmed to have no member data. If a host has never \
+                 had a member, you can remove it from `members` for now, and add it once it \
+                 responds."
+            ),
         ),
         ClusterCondition::Down(names) => (
             format!("there is cluster data on {}, but no member is reachable", names.join(", ")),
@@ -757,8 +760,10 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
         }
         ClusterCondition::MemberListMismatch(lists) => (
             wait::disagreement(lists),
-            "Wait a few seconds and plan again. If the problem persists, restart the members one \
-             at a time and compare `etcdctl member list` on each.",
+            help!(
+                "Wait a few seconds and plan again. If the problem persists, restart the members \
+                 one at a time and compare `etcdctl member list` on each."
+            ),
         ),
         ClusterCondition::QueryFailed { member, kind, why, .. } => {
             let (member, kind, why) = certificate_failure(observed).unwrap_or((member, *kind, why));
@@ -767,7 +772,7 @@ pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal 
             let (help, _next) = member_list_help(kind);
             (because, help)
         }
-        _ => (String::new(), ""),
+        _ => (String::new(), Help::default()),
     };
     let detail = format!("{what}: {because}. Clients may be using the cluster.");
     let refused = Diagnostic::error("Cannot determine the cluster status", detail).help(help);

@@ -158,7 +158,8 @@ pub(crate) fn check(
                  downgraded one minor version at a time. Any other downgrade requires a new \
                  cluster, restored from a snapshot.",
                 old.major, old.minor
-            ),
+            )
+            .into(),
             NextStep::KeepVersion { minor: format!("{}.{}", old.major, old.minor) },
         ),
     }

@@ -2,7 +2,7 @@
 
 use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::advice::{AdvisedCommand, Help, Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::lost_host::Remains;
@@ -15,22 +15,20 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 
 use super::import;
-use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::builtin_block::BuiltinBlock;
 use crate::etcd::plan::inputs::Reader;
-use crate::etcd::plan::{membership, preflight};
+use crate::etcd::plan::{self, membership, preflight};
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::former_member::FormerMember;
 use crate::etcd::topology::{exchange, expected, probe, routes};
-use crate::etcd::{activity, files_only, plan, wait};
+use crate::etcd::{activity, files_only, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
-use crate::import_id;
 use crate::kubelet::failure_log;
-use crate::lint;
+use crate::{attrs, import_id, lint};
 
 /// A member that is run by `R`.
 #[derive(Debug)]
@@ -339,10 +337,6 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn check_leave(&self, request: &DestroyRequest<'_>) -> Result<(), Diagnostic> {
         membership::check_leave(request)
-    }
-
-    fn remove_command(&self, id: &str) -> AdvisedCommand {
-        Quorate::Etcdctl.with_all(["member", "remove"]).with(id.to_string())
     }
 
     fn rejection_advice(&self) -> Option<Help> {

@@ -24,7 +24,7 @@ pub(super) fn check_state(
     let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
     if let Some(name) = request.members.iter().find(|name| !names.contains(&&***name)) {
         let why = format!("{} has no member {name}", cluster.name);
-        return Err(refused("Unknown member", &why, &format!("Choose from {}.", names.join(", "))));
+        return Err(refused("Unknown member", &why, format!("Choose from {}.", names.join(", "))));
     }
     if let Some(error) = state.clusters.iter().find_map(|record| record.unfinished_error()) {
         return Err(error.into());

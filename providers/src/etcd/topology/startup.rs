@@ -278,26 +278,27 @@ pub(crate) fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagno
 /// Returns how to meet a requirement. Advice that can stop the member says so.
 fn remediation(requirement: &StartRequirement) -> Help {
     match requirement {
-        UnitLoads(unit) => format!(
+        UnitLoads(unit) => help!(
             "Unmask or repair {unit}, and run `systemctl daemon-reload`. If Quorate manages the \
              member, an apply restores its files."
         ),
-        UnitDependencies(unit) => format!(
+        UnitDependencies(unit) => help!(
             "Restore what is missing, or remove it from the unit. See `systemctl cat {unit}`."
         ),
-        UnitUser(_) => "Create the user again, with the IDs that own its files.".to_owned(),
-        UnitEnabled(unit) => format!("Run `systemctl enable {unit}`."),
-        UnitRuns(unit) => format!(
+        UnitUser(_) => help!("Create the user again, with the IDs that own its files."),
+        UnitEnabled(unit) => help!("Run `systemctl enable {unit}`."),
+        UnitRuns(unit) => help!(
             "Run `systemctl restart {unit}`, which leaves etcd running. If it exits, see \
              `journalctl -u {unit}`."
         ),
         UnitCommand(_) | UnitEnvironment(_) | ReadablePem { .. } => {
-            "Restore the file and its permissions. If Quorate manages the file, an apply does \
-             that."
-                .to_owned()
+            help!(
+                "Restore the file and its permissions. If Quorate manages the file, an apply does \
+                 that."
+            )
         }
         WritableData { path, .. } => {
-            format!("Keep the data, and make {path} writable for the member's user.")
+            help!("Keep the data, and make {path} writable for the member's user.")
         }
         DataExists(_) => {
             help!(
@@ -307,24 +308,27 @@ fn remediation(requirement: &StartRequirement) -> Help {
             )
         }
         KubeletStarts(_) => {
-            "Correct that, and confirm it with `systemctl restart kubelet`.".to_owned()
+            help!("Correct that, and confirm it with `systemctl restart kubelet`.")
         }
         RuntimeRuns | RuntimeStarts => {
-            "Repair the container runtime, and restart it. That leaves etcd running.".to_owned()
+            help!("Repair the container runtime, and restart it. That leaves etcd running.")
         }
-        RuntimeDriver(_) => "Restart containerd with the intended `SystemdCgroup`, and leave \
-                             `cgroup_driver` unset."
-            .to_owned(),
-        Images { .. } => "Pull the image, or import it with `ctr -n k8s.io images import FILE`. \
-                          The kubelet deletes images when its disk is nearly full."
-            .to_owned(),
-        OfRuntime { endpoint, requirement } if **requirement == RuntimeRuns => format!(
+        RuntimeDriver(_) => help!(
+            "Restart containerd with the intended `SystemdCgroup`, and leave `cgroup_driver` \
+             unset."
+        ),
+        Images { .. } => help!(
+            "Pull the image, or import it with `ctr -n k8s.io images import FILE`. The kubelet \
+             deletes images when its disk is nearly full."
+        ),
+        OfRuntime { endpoint, requirement } if **requirement == RuntimeRuns => help!(
             "The kubelet would change to {endpoint}. Start or repair that container runtime, or \
              correct `container_runtime_endpoint`."
         ),
         OfRuntime { requirement, .. } => remediation(requirement),
-        OnlyManifest { .. } => "Move the copy out of that directory. The kubelet may then restart \
-                                the member, so do that on one host at a time."
-            .to_owned(),
+        OnlyManifest { .. } => help!(
+            "Move the copy out of that directory. The kubelet may then restart the member, so do \
+             that on one host at a time."
+        ),
     }
 }

@@ -30,7 +30,7 @@ impl Run {
             } else if advises(Quorate::StateRm) {
                 let host = diagnostic.detail[1..2].parse().unwrap();
                 self.abandoned.insert(host);
-            } else if help.contains("`keep_existing_config`") {
+            } else if help.plain().contains("`keep_existing_config`") {
                 self.desired.keep_existing_config.clear();
             } else if !advises(Quorate::Apply) {
                 return Err(format!("a finding has no step to follow | {diagnostic:?}"));

@@ -10,8 +10,8 @@ use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;
-use super::findings::removed_member;
 use super::desired::{AUTHORITIES, Desired, RELEASES, placement_of};
+use super::findings::removed_member;
 use super::optional_inputs::Restriction;
 use super::run::{ApplyResult, ApplyStatus, FOREVER, Run};
 use crate::text;

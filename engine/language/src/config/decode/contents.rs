@@ -7,7 +7,7 @@ use hcl::edit::structure::{Block, BlockLabel, Body, Structure};
 
 use super::Decoder;
 use super::unsupported::advice;
-use crate::advice::Help;
+use crate::advice::{Help, help};
 use crate::diag::Diagnostic;
 use crate::source::{SourceId, Span};
 use crate::syntax::Expr;
@@ -117,7 +117,7 @@ impl Decoder<'_> {
                 }
                 Item::Attr(Argument { name, at, .. }) => {
                     let help = match blocks.contains(&&*name) {
-                        true => Some(format!(
+                        true => Some(help!(
                             "To define a block of type {name:?}, remove the equals sign."
                         )),
                         false => advice(&name, attrs),
@@ -221,6 +221,6 @@ impl Decoder<'_> {
 }
 
 /// Returns the hint for an argument that was written as a block.
-pub(super) fn missing_equals_hint(kind: &str) -> String {
-    format!("To set the argument {kind:?}, add an equals sign after its name.")
+pub(super) fn missing_equals_hint(kind: &str) -> Help {
+    help!("To set the argument {kind:?}, add an equals sign after its name.")
 }

@@ -154,7 +154,7 @@ impl StoredNamespace {
         let help = if self.names_one_object() {
             help!("Check the name with `{}`, or export the whole kind.", Quorate::SnapshotDiff)
         } else {
-            format!("The namespace has: {}.", resources.join(", "))
+            format!("The namespace has: {}.", resources.join(", ")).into()
         };
         Diagnostic::error("Nothing to export", detail).help(help)
     }
