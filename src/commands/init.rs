@@ -8,6 +8,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
+use quorate_providers::etcd::release::ConfiguredVersion;
 
 use super::initial_configuration;
 use super::migrate::{self, InitArgs};
@@ -15,7 +16,8 @@ use crate::backend::{self, WORKING_DIR};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::{self, Location};
-use crate::session::registry;
+use crate::releases;
+use crate::session::{checkout, registry};
 use crate::terraform_names;
 use crate::view::page::Tone;
 
@@ -45,13 +47,33 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         _ => make_identity(context)?,
     };
     if let Some(config) = &config {
-        migrate::init_backend(context, args, config)?;
+        // Neither depends on the other. The author of a pull request may have no access to the
+        // backend, and an operator in an incident none to the mirror.
+        let locked = lock_releases(context);
+        let backend = migrate::init_backend(context, args, config);
+        if let Err(error) = locked {
+            context.diagnostics.error(error);
+        }
+        backend?;
     }
     if is_new {
         warn_of_existing_secrets(context);
     }
+    context.diagnostics.reported()?;
     print_result(context, config.as_ref())?;
     Ok(Exit::Success)
+}
+
+/// Adds the configuration's etcd versions to the lock file, unless the run is unattended.
+fn lock_releases(context: &mut Context) -> Result<(), Diagnostic> {
+    let Some(inputs) = checkout(&context.environment) else { return Ok(()) };
+    let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
+    for version in ConfiguredVersion::find_all(inputs) {
+        for warning in store.lock(&version)? {
+            context.diagnostics.push(warning);
+        }
+    }
+    Ok(())
 }
 
 /// Fails if the directory already contains a configuration.

@@ -134,7 +134,9 @@ pub fn write(
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         Ok((facts, runner))
     })?;
-    if matches!(runner, Runner::Systemd) && !etcd.etcd_package {
+    // A download adds checksums to the lock file, which no operator would review.
+    let may_download = !context.environment.is_unattended;
+    if matches!(runner, Runner::Systemd) && !etcd.etcd_package && may_download {
         fetch_release(context, &facts, etcd.etcd_mirror.as_deref())?;
     }
     let kubernetes = kubernetes.module(node_user);

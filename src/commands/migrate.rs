@@ -47,7 +47,7 @@ pub struct InitArgs {
     /// Like -migrate-state, but do not prompt, and overwrite any state in the new backend.
     #[arg(long)]
     pub force_copy: bool,
-    /// Prompt for missing values; with "false", a missing value is an error.
+    /// With "false", as in a pipeline: never prompt, and add no checksum or signing key.
     #[arg(long, default_value_t = true)]
     pub input: bool,
 }

@@ -120,10 +120,11 @@ fn archive(name: &str, extra: &[&str]) -> Vec<u8> {
     builder.into_inner().unwrap().finish().unwrap()
 }
 
+/// Returns a workspace that has no lock file yet.
 fn workspace(mirror: &str) -> Workspace {
     let workspace = Workspace::of("/nonexistent".as_ref());
     fs::write(path(&workspace, "main.hcl"), CONFIGURATION.replace("MIRROR", mirror)).unwrap();
-    succeeds(&workspace, "quorate init");
+    succeeds(&workspace, "quorate init -input=false");
     workspace
 }
 
@@ -401,7 +402,7 @@ fn pull_request_fails_with_the_error_of_the_plan() {
         assert!(why.contains("quorate.lock has no checksum for etcd-v3.6.18-linux-"), "{why}");
     }
 
-    // As the error advises, the pull request gets the lines of the archives, and no others.
+    // A lock file that was written by hand has the lines of the archives, and no others.
     mirror.publish("3.6.18", &[]);
     let sums = mirror.site.lock().unwrap().files["/v3.6.18/SHA256SUMS"].clone();
     fs::write(path(&workspace, "quorate.lock"), &sums).unwrap();
@@ -418,4 +419,101 @@ fn pull_request_fails_with_the_error_of_the_plan() {
 
     fs::write(path(&workspace, "quorate.lock"), "<<<<<<< HEAD\n").unwrap();
     assert!(refused(&workspace, "quorate validate", 1).contains("Invalid lock file"));
+}
+
+#[test]
+fn init_locks_a_new_version_without_a_host() {
+    let mirror = Mirror::start();
+    let workspace = workspace(&mirror.url);
+    let over_ssh = "address = \"${each.key}.invalid\"";
+    let in_directories = "root     = \"hosts/${each.key}\"";
+    edit(&workspace, "main.hcl", in_directories, over_ssh);
+    succeeds(&workspace, "quorate init");
+    let before = read(&workspace, "quorate.lock");
+
+    mirror.publish("3.7.4", &[]);
+    edit(&workspace, "main.hcl", "3.6.17", "3.7.4");
+    assert_refused(&workspace, "quorate validate", 1, "quorate init");
+    mirror.requests();
+    succeeds(&workspace, "quorate init -input=false");
+    assert_eq!(mirror.requests(), 0);
+    assert_eq!(read(&workspace, "quorate.lock"), before);
+
+    succeeds(&workspace, "quorate init");
+    assert_eq!(mirror.requests(), 3, "SHA256SUMS, and one archive for each architecture");
+    succeeds(&workspace, "quorate validate");
+    let lock = read(&workspace, "quorate.lock");
+    assert!(lock.starts_with(&before), "{lock}");
+
+    forget_downloads(&workspace);
+    succeeds(&workspace, "quorate init");
+    assert_eq!(mirror.requests(), 0);
+    edit(&workspace, "main.hcl", over_ssh, in_directories);
+    succeeds(&workspace, "quorate apply -auto-approve -input=false");
+    assert_eq!(read(&workspace, "quorate.lock"), lock, "amd64 and arm64 were complete");
+}
+
+#[test]
+fn init_needs_only_one_architecture() {
+    for is_listed in [true, false] {
+        let mirror = Mirror::start();
+        mirror.site.lock().unwrap().files.remove(&ARCHIVE.replace("amd64", "arm64"));
+        if !is_listed {
+            let sums = mirror.site.lock().unwrap().files[SUMS].clone();
+            mirror.put(SUMS, sums.split(|byte| *byte == b'\n').next().unwrap());
+        }
+        let workspace = workspace(&mirror.url);
+        succeeds(&workspace, "quorate init");
+        let lock = read(&workspace, "quorate.lock");
+        assert!(lock.contains("amd64/etcd") && !lock.contains("arm64/etcd"), "{lock}");
+        assert_eq!(lock.contains("arm64.tar.gz"), is_listed);
+
+        mirror.site.lock().unwrap().files.clear();
+        succeeds(&workspace, "quorate init");
+        assert_eq!(read(&workspace, "quorate.lock"), lock);
+    }
+}
+
+#[test]
+fn init_locks_nothing_from_a_bad_or_untrusted_mirror() {
+    let mirror = Mirror::start();
+    let workspace = workspace(&mirror.url);
+    assert_refused(&workspace, "QUORATE_CONFINE=. quorate init", 3, "requires your consent");
+    assert_eq!(mirror.requests(), 0);
+    mirror.put(ARCHIVE, &archive("other", &[]));
+    assert_refused(&workspace, "quorate init", 3, "Checksum mismatch");
+    mirror.put(SUMS, b"");
+    assert_refused(&workspace, "quorate init", 3, "does not list");
+    mirror.site.lock().unwrap().files.clear();
+    assert_refused(&workspace, "quorate init", 3, "404 Not Found");
+    assert!(!path(&workspace, "quorate.lock").exists());
+}
+
+#[test]
+fn init_does_not_guess_a_mirror_that_is_a_variable() {
+    let mirror = Mirror::start();
+    let workspace = workspace("${var.mirror}");
+    fs::write(path(&workspace, "more.hcl"), "variable \"mirror\" { type = string }").unwrap();
+    succeeds(&workspace, "quorate init");
+    assert!(!path(&workspace, "quorate.lock").exists());
+    succeeds(&workspace, &format!("QUORATE_VAR_mirror={} quorate init", mirror.url));
+    succeeds(&workspace, "quorate validate");
+}
+
+#[test]
+fn init_locks_without_access_to_the_backend() {
+    let workspace = workspace(&Mirror::start().url);
+    let backend = "quorate {\nbackend \"http\" {\naddress = \"http://127.0.0.1:1/state\"\n}\n}";
+    fs::write(path(&workspace, "backend.hcl"), backend).unwrap();
+    refused(&workspace, "QUORATE_HTTP_RETRY_MAX=0 quorate init", 3);
+    succeeds(&workspace, "quorate validate");
+}
+
+#[test]
+fn init_uses_the_official_releases_without_a_mirror() {
+    let proxy = Mirror::start();
+    let workspace = workspace("");
+    edit(&workspace, "main.hcl", "etcd_mirror   = \"\"", "");
+    refused(&workspace, &format!("HTTPS_PROXY={} quorate init", proxy.url), 3);
+    assert_eq!(proxy.site.lock().unwrap().requests, ["github.com:443"]);
 }

@@ -84,8 +84,7 @@ impl Session {
 
     /// The README shows the summary of an offline plan without its assumptions, which come first.
     fn review_pull_request(&mut self) {
-        // The author's own plan adds the new version to the lock file.
-        let plans = self.reader.run("quorate plan && quorate plan -offline");
+        let plans = self.reader.run("quorate init && quorate plan -offline");
         let fields = summary(&plans).split("\n\n").next().unwrap();
         let cluster = fields.find("Cluster  ").unwrap();
         self.shows("../README.md", "review", &fields[cluster..]);

@@ -48,6 +48,12 @@ impl Checksums {
         }
     }
 
+    /// Adds the checksums of a release's binaries, which are keyed by name.
+    pub fn add_binaries(&mut self, release: &Release, binaries: BTreeMap<String, String>) {
+        let name = release.name();
+        self.add(binaries.into_iter().map(|(binary, sum)| (format!("{name}/{binary}"), sum)));
+    }
+
     /// Returns the checksums of a release, if all of them are listed.
     pub fn of(&self, release: &Release) -> Option<Pinned> {
         let binary = |name: &&str| Some((name.to_string(), self.binary(release, name)?.to_owned()));

@@ -8,6 +8,7 @@
 
 mod archive;
 mod checksums;
+mod configured;
 mod download;
 mod locked;
 mod store;
@@ -27,6 +28,7 @@ use crate::attrs::typed::attributes;
 
 pub use checksums::LOCK_FILE;
 use checksums::Pinned;
+pub use configured::ConfiguredVersion;
 pub use locked::LockedReleaseData;
 pub use store::{DownloadEvent, Permit, ReleaseStore};
 

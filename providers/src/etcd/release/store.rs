@@ -1,7 +1,7 @@
 //! Downloads, verifies, caches and extracts releases, and maintains the lock file.
 //!
 //! The lock file also pins each binary, so a plan without uploads needs no download, for example
-//! during an incident. `plan` extends the file, because only the hosts know their architectures.
+//! during an incident. `init` pins the common architectures, and `plan` any other that a host has.
 //! Checksums compiled into Quorate would tie etcd versions to Quorate releases.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,8 +19,12 @@ use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Change, Plan, PlannedObject};
 
 use super::checksums::{Checksums, LOCK_FILE, Pinned};
+use super::configured::ConfiguredVersion;
 use super::{Contents, DEFAULT_VERSION, KIND, Release, archive, download, no_arch, no_mirror};
 use crate::attrs;
+
+/// The architectures whose binaries are pinned before any host has been asked for its own.
+const COMMON_ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
 
 /// The progress of a download.
 #[derive(Clone, Copy, Debug)]
@@ -101,6 +105,47 @@ impl ReleaseStore {
         self.provide(&release, &self.pinned(&release)?)
     }
 
+    /// Adds a version to the lock file: all its archives for Linux, and the binaries for amd64 and
+    /// arm64. Returns a warning for each download that the lock file can do without.
+    ///
+    /// # Errors
+    /// Fails if the version cannot be locked for any architecture, or if a download is not genuine.
+    pub fn lock(&self, version: &ConfiguredVersion) -> Result<Vec<Diagnostic>, Diagnostic> {
+        if self.is_frozen {
+            return Ok(Vec::new());
+        }
+        let mut lock = read_lock()?;
+        let mut missing = Vec::from(COMMON_ARCHITECTURES.map(|arch| version.for_arch(arch)));
+        missing.retain(|release| lock.archive(release).is_none());
+        let Some(first) = missing.first() else { return Ok(Vec::new()) };
+        let count_before = lock.0.len();
+        match self.published(first) {
+            Ok(archives) => lock.add(archives),
+            // A fresh clone must be usable during an incident, when the mirror may be down too.
+            Err(error) if lock.has_archive(&first.version, None) => {
+                return Ok(vec![partly_locked(error)]);
+            }
+            Err(error) => return Err(error),
+        }
+        if !lock.has_archive(&first.version, None) {
+            return Err(unlisted(first));
+        }
+        if lock.0.len() == count_before {
+            return Ok(Vec::new());
+        }
+        let mut warnings = Vec::new();
+        for release in &missing {
+            let Some(sum) = lock.archive(release) else { continue };
+            match self.fetch(release, sum) {
+                Ok(bytes) => lock.add_binaries(release, self.accept(release, &bytes, sum)?),
+                // A mirror often has the official list, but only the archives that its users need.
+                Err(error) => warnings.push(partly_locked(error)),
+            }
+        }
+        self.save(&lock, &format!("etcd {}", first.version))?;
+        Ok(warnings)
+    }
+
     /// Makes the binaries that a plan uploads available, so that apply cannot fail on a download.
     ///
     /// # Errors
@@ -141,26 +186,36 @@ impl ReleaseStore {
     }
 
     fn add_to_lock(&self, release: &Release, mut lock: Checksums) -> Result<Pinned, Diagnostic> {
-        let name = release.name();
-        let sums = release.location("SHA256SUMS");
-        if !lock.0.contains_key(&release.archive()) {
+        if lock.archive(release).is_none() {
             if self.is_frozen {
                 return Err(not_locked(release));
             }
-            let published = Checksums::parse(&self.download(release, &sums)?);
-            let Checksums(published) = published.map_err(|reason| invalid(&sums, &reason))?;
-            // Pin all architectures now, so that a later host does not depend on the mirror's list.
-            let prefix = format!("etcd-v{}-linux-", release.version);
-            lock.add(published.into_iter().filter(|(file, _)| file.starts_with(&prefix)));
+            lock.add(self.published(release)?);
         }
-        let unlisted = || invalid(&sums, &format!("it does not list {}", release.archive()));
-        let binaries =
-            self.extract(release, lock.0.get(&release.archive()).ok_or_else(unlisted)?)?;
-        lock.add(binaries.into_iter().map(|(binary, sum)| (format!("{name}/{binary}"), sum)));
+        let sum = lock.archive(release).ok_or_else(|| unlisted(release))?;
+        let binaries = self.extract(release, sum)?;
+        lock.add_binaries(release, binaries);
+        self.save(&lock, &release.name())?;
+        lock.of(release).ok_or_else(|| unlisted(release))
+    }
+
+    /// Returns the published checksums of a version's archives. They cover all architectures, so
+    /// that a later host does not depend on the mirror's list.
+    fn published(&self, release: &Release) -> Result<BTreeMap<String, String>, Diagnostic> {
+        let sums = release.location("SHA256SUMS");
+        let published = Checksums::parse(&self.download(release, &sums)?);
+        let Checksums(mut published) = published.map_err(|reason| invalid(&sums, &reason))?;
+        let prefix = format!("etcd-v{}-linux-", release.version);
+        published.retain(|file, _| file.starts_with(&prefix));
+        Ok(published)
+    }
+
+    /// Writes the lock file, and reports what it has gained.
+    fn save(&self, lock: &Checksums, added: &str) -> Result<(), Diagnostic> {
         let path = Path::new(".").join(LOCK_FILE);
         write(&path, lock.lock_text().as_bytes(), 0o644).map_err(|error| unsaved(&path, &error))?;
-        (self.report)(DownloadEvent::Locked(&name));
-        lock.of(release).ok_or_else(unlisted)
+        (self.report)(DownloadEvent::Locked(added));
+        Ok(())
     }
 
     /// Extracts the binaries once per run. Existing files are not reused: a checkout can contain
@@ -177,24 +232,37 @@ impl ReleaseStore {
         Ok(())
     }
 
-    /// Extracts the archive with this checksum, and returns the checksums of its binaries.
-    fn extract(&self, release: &Release, sum: &str) -> Result<BinarySums, Diagnostic> {
+    fn cache_path(&self, release: &Release) -> Option<PathBuf> {
+        self.cache.as_ref().map(|cache| cache.join(release.archive()))
+    }
+
+    /// Returns the cached archive if it has this checksum, or else an unverified download.
+    fn fetch(&self, release: &Release, sum: &str) -> Result<Vec<u8>, Diagnostic> {
+        let cached = self.cache_path(release).and_then(|path| download::read(path).ok());
+        if let Some(bytes) = cached.filter(|bytes| sha256_hex(bytes) == sum) {
+            return Ok(bytes);
+        }
         let location = release.location(&release.archive());
-        let cached = self.cache.as_ref().map(|cache| cache.join(release.archive()));
-        let bytes = cached.as_ref().and_then(|path| download::read(path).ok());
-        let bytes = match bytes.filter(|bytes| sha256_hex(bytes) == sum) {
-            Some(bytes) => bytes,
-            None => {
-                (self.report)(DownloadEvent::Started(&location));
-                self.download(release, &location)?
-            }
-        };
-        verify(&location, &sha256_hex(&bytes), sum)?;
-        // This first pass validates the whole archive before any file is written.
-        let sums = archive::binaries(release, &bytes, |_, content| sha256_of(content));
+        (self.report)(DownloadEvent::Started(&location));
+        self.download(release, &location)
+    }
+
+    /// Verifies and caches an archive, and returns the checksums of its binaries.
+    fn accept(&self, release: &Release, bytes: &[u8], sum: &str) -> Result<BinarySums, Diagnostic> {
+        let location = release.location(&release.archive());
+        verify(&location, &sha256_hex(bytes), sum)?;
+        let sums = archive::binaries(release, bytes, |_, content| sha256_of(content));
         let sums = sums.map_err(|error| invalid(&location, &error.to_string()))?;
         // Without a writable cache, the next working directory downloads the archive again.
-        let _ = cached.map(|path| write(&path, &bytes[..], 0o644));
+        let _ = self.cache_path(release).map(|path| write(&path, bytes, 0o644));
+        Ok(sums)
+    }
+
+    /// Extracts the archive with this checksum, and returns the checksums of its binaries.
+    fn extract(&self, release: &Release, sum: &str) -> Result<BinarySums, Diagnostic> {
+        let bytes = self.fetch(release, sum)?;
+        // This first pass validates the whole archive before any file is written.
+        let sums = self.accept(release, &bytes, sum)?;
         let directory = PathBuf::from(release.directory());
         // A checkout could contain a link to any directory of this machine.
         if let Some(link) = directory.ancestors().find(|path| path.is_symlink()) {
@@ -236,13 +304,24 @@ pub(super) fn read_lock() -> Result<Checksums, Diagnostic> {
 
 pub(super) fn not_locked(release: &Release) -> Diagnostic {
     let archive = release.archive();
-    let sums = release.location("SHA256SUMS");
     let detail = format!("{LOCK_FILE} has no checksum for {archive}. No host was changed.");
     Diagnostic::error("etcd release is not locked", detail).help(help!(
-        "Run \"{}\" without -input=false and -offline, or copy the archive's line from {sums} to \
-         {LOCK_FILE}. Then commit the file.",
-        Quorate::Plan
+        "Run \"{}\" without -input=false, and commit {LOCK_FILE}. If the module's inputs come from \
+         -var or -var-file, set them for that command as QUORATE_VAR_name.",
+        Quorate::Init
     ))
+}
+
+/// Turns a failed download into a warning, for a version that is in the lock file nevertheless.
+fn partly_locked(error: Diagnostic) -> Diagnostic {
+    error.as_warning().help(format!(
+        "{LOCK_FILE} has this version, but not every checksum for both amd64 and arm64. That \
+         matters only if a host needs a missing one, which a plan then adds."
+    ))
+}
+
+fn unlisted(release: &Release) -> Diagnostic {
+    invalid(&release.location("SHA256SUMS"), &format!("it does not list {}", release.archive()))
 }
 
 fn verify(what: &str, found: &str, expected: &str) -> Result<(), Diagnostic> {
