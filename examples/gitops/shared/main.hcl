@@ -13,6 +13,7 @@ variable "extra_args" {
 
 module "etcd" {
   source             = "builtin:etcd-static-pod"
+  etcd_version       = "3.6.17"
   kubernetes_version = "1.34"
   host_user          = "root"
   members            = var.members
