@@ -5,6 +5,8 @@ module "etcd" {
   source    = "builtin:etcd-static-pod"
   host_user = "root"
 
+  etcd_version = "3.6.17"
+
   members = {
     etcd1 = "10.0.0.21"
     etcd2 = "10.0.0.22"

@@ -41,6 +41,7 @@ module "etcd" {
   source             = "builtin:etcd-static-pod"
   members            = local.members
   hosts              = data.host.etcd
+  etcd_version       = "3.6.17"
   kubernetes_version = local.version
 }
 

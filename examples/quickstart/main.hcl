@@ -3,6 +3,7 @@
 
 module "etcd" {
   source             = "builtin:etcd-static-pod"
+  etcd_version       = "3.6.17"
   kubernetes_version = "1.34"
   transport          = "directory"
   root_dir           = "hosts"

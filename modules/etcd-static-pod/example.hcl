@@ -1,5 +1,6 @@
 module "etcd" {
   source             = "builtin:etcd-static-pod"
+  etcd_version       = "3.6.17"
   kubernetes_version = "1.34"
   transport          = "directory"
 

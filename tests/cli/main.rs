@@ -14,6 +14,7 @@ mod compatibility;
 mod completion;
 mod deposed;
 mod destruction;
+mod examples;
 mod existing_files;
 mod hardening;
 mod history;

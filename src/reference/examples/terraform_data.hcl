@@ -1,5 +1,5 @@
 # Updated in place when "input" changes, and replaced when "triggers_replace" changes.
 resource "terraform_data" "release" {
-  input            = "3.6.5"
+  input            = "3.6.17"
   triggers_replace = ["3.6"]
 }
