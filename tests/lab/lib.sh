@@ -10,14 +10,25 @@ https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html
 say() { echo "lab: $*" >&2; }
 die() { say "$*"; exit 1; }
 
-# Prints the Debian mirror that apt uses. LAB_MIRROR overrides it and is required outside Debian.
+# Prints mmdebstrap's default mirror. The hook ends the bootstrap before its first download.
+default_mirror() {
+  local sources
+  sources=$(mktemp)
+  mmdebstrap --variant=extract --setup-hook="cat \"\$1/etc/apt/sources.list\" > $sources; false" \
+    "$LAB_SUITE" /dev/null < /dev/null > /dev/null 2>&1 || true
+  grep -Eo -m 1 'https?://[^ ]+' "$sources" || true
+  rm "$sources"
+}
+
+# Prints LAB_MIRROR, or the Debian mirror that apt uses. On Ubuntu, apt has none.
 mirror() {
   if [ -n "${LAB_MIRROR:-}" ]; then echo "$LAB_MIRROR"; return; fi
   local m
   # shellcheck disable=SC2016
   m=$(apt-get indextargets --format '$(REPO_URI) $(ORIGIN) $(LABEL)' 'Created-By: Packages' 2>/dev/null |
       awk '$2 == "Debian" && $3 == "Debian" {print $1; exit}')
-  [ -n "$m" ] || die "no Debian mirror found in apt's sources (run 'apt-get update', or set LAB_MIRROR)"
+  [ -n "$m" ] || m=$(default_mirror)
+  [ -n "$m" ] || die "neither apt nor mmdebstrap names a Debian mirror (set LAB_MIRROR)"
   echo "${m%/}"
 }
 
@@ -55,6 +66,8 @@ cached() {
 }
 
 # Runs apt-get for a given suite with private package lists, leaving the system's lists untouched.
+# It ignores the installed packages: apt would prefer a newer one, such as Ubuntu's libc6, and then
+# find no source for it.
 #   apt_for DIR SUITE TYPES apt-get-arguments...
 apt_for() {
   local d=$1 suite=$2 types=$3 m
@@ -65,6 +78,7 @@ apt_for() {
     "$types" "$m" "$suite" > "$d/lab.sources"
   apt-get -q -o Dir::Etc::sourcelist="$d/lab.sources" -o Dir::Etc::sourceparts="$d/parts" -o Dir::State::lists="$d/lists" \
     -o Dir::Cache::archives="$d/archives" -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache= \
+    -o Dir::State::status=/dev/null -o APT::Default-Release= \
     -o APT::Sandbox::User=root -o Acquire::Languages=none -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false "$@"
 }
 
