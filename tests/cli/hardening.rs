@@ -41,6 +41,7 @@ fn control_characters_from_the_state_are_escaped() {
 
 /// A wrapper in `PATH` records what ssh inherits.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn ssh_gets_a_private_directory_and_no_secrets() {
     let workspace = applied("");
     let ssh = path(&workspace, "ssh");
@@ -99,6 +100,7 @@ fn ssh_configuration_overrides_the_default_timeouts() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn warnings_precede_the_prompt() {
     let workspace = applied(CLUSTER);
     let cas = "certificate_authorities = [\"etcd-ca\", \"next\"]\nsnapshots ";

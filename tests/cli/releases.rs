@@ -250,6 +250,7 @@ fn bad_downloads_are_errors_and_change_nothing() {
 
 /// Runs the commands in the documentation, after the official release was locked and cached.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn custom_build_replaces_the_official_one_of_the_same_version() {
     let mirror = Mirror::start();
     let workspace = workspace(&mirror.url);

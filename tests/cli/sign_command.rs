@@ -338,6 +338,7 @@ fn mistakes_in_the_configuration_are_refused() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn command_that_hangs_does_not_outlive_quorate() {
     let workspace = with_signer();
     fs::remove_file(path(&workspace, MEMBER_KEY)).unwrap();
@@ -364,6 +365,7 @@ fn command_that_hangs_does_not_outlive_quorate() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn certificate_is_installed_only_once_it_is_valid_by_the_clock_of_its_host() {
     const LAG_SECONDS: i64 = 4;
     let workspace = applied("");

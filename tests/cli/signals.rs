@@ -18,6 +18,7 @@ resource "host_file" "motd" {
 "#;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn no_signal_leaves_a_directory() {
     let dir = tempfile::tempdir().unwrap();
     let path = |name: &str| dir.path().join(name);

@@ -15,6 +15,7 @@ fn write(workspace: &Workspace, file: &str, text: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn functions_never_read_the_identity_or_proc() {
     let workspace = applied("");
     symlink("/proc/self/environ", path(&workspace, "link")).unwrap();
@@ -57,6 +58,7 @@ fn confined_configuration_reads_only_its_repository() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn confined_configuration_needs_consent_to_reach_this_machine() {
     let workspace = applied("");
     write(&workspace, "ssh_config", "Match exec \"touch marker\"\n");
@@ -210,6 +212,7 @@ fn confined_backend_and_seal_name_no_outside_file() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn link_through_a_deleted_directory_does_not_leave_the_confinement() {
     let workspace = applied("");
     let gone = path(&workspace, "../gone");

@@ -171,6 +171,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     fn manual_manifest_edits_are_preserved() {
         let manifest = "metadata:\n  annotations:\n    a: b\nspec:\n    - --etcd-servers=old\n    - \
                         --encryption-provider-config=/etc/x\n";

@@ -96,6 +96,7 @@ const ALL: [Transport; 3] = [Transport::Directory, Transport::Local, Transport::
 const REAL: [Transport; 2] = [Transport::Directory, Transport::Local];
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn written_files_are_read_back() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -139,6 +140,7 @@ async fn written_files_are_read_back() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn listing_reports_files_and_free_space() {
     let root = tempfile::tempdir().unwrap();
     let hosts = hosts();
@@ -159,6 +161,7 @@ async fn listing_reports_files_and_free_space() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn names_include_subdirectories() {
     let root = tempfile::tempdir().unwrap();
     let hosts = hosts();
@@ -172,6 +175,7 @@ async fn names_include_subdirectories() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn certificates_are_read_without_the_keys_beside_them() {
     let mut world = super::fake::World::default();
     let root = tempfile::tempdir().unwrap();
@@ -203,6 +207,7 @@ async fn certificates_are_read_without_the_keys_beside_them() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn file_names_cannot_forge_replies() {
     use std::os::unix::ffi::OsStrExt as _;
     let root = tempfile::tempdir().unwrap();
@@ -221,6 +226,7 @@ async fn file_names_cannot_forge_replies() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn expectations_are_checked_before_anything_is_in_place() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -261,6 +267,7 @@ async fn expectations_are_checked_before_anything_is_in_place() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn directories_are_created_and_removed() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -296,6 +303,7 @@ async fn directories_are_created_and_removed() {
 
 /// The directory may be missing, and nothing is left behind in its parent.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn missing_directory_is_created_and_existing_one_is_kept() {
     use std::os::unix::fs::PermissionsExt as _;
     let root = tempfile::tempdir().unwrap();
@@ -312,6 +320,7 @@ async fn missing_directory_is_created_and_existing_one_is_kept() {
 
 /// Checks that removing what a killed run has already removed succeeds.
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn removing_files_in_missing_directory_succeeds() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -330,6 +339,7 @@ async fn removing_files_in_missing_directory_succeeds() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn kind_of_a_failure_does_not_depend_on_its_wording() {
     let root = tempfile::tempdir().unwrap();
     let host = host(Transport::Local, root.path());
@@ -359,6 +369,7 @@ async fn kind_of_a_failure_does_not_depend_on_its_wording() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn odd_paths_are_refused() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -378,6 +389,7 @@ async fn odd_paths_are_refused() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn writing_over_a_directory_fails() {
     for transport in REAL {
         let root = tempfile::tempdir().unwrap();
@@ -393,6 +405,7 @@ async fn writing_over_a_directory_fails() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn links_are_replaced_and_not_followed() {
     for transport in REAL {
         let root = tempfile::tempdir().unwrap();
@@ -410,6 +423,7 @@ async fn links_are_replaced_and_not_followed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn default_acl_gives_no_access_to_new_files() {
     use std::os::unix::fs::PermissionsExt as _;
     let root = tempfile::tempdir().unwrap();
@@ -470,6 +484,7 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn staging_directory_is_reused_only_if_it_is_private() {
     use std::os::unix::fs::PermissionsExt as _;
     for (mode, is_private) in [(0o700, true), (0o777, false)] {
@@ -490,6 +505,7 @@ async fn staging_directory_is_reused_only_if_it_is_private() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn write_that_expects_a_file_creates_none() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();
@@ -548,6 +564,7 @@ async fn directory_transport_records_owners_unknown_locally() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn one_failing_object_does_not_stop_the_others() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("taken"), "foreign").unwrap();
@@ -584,6 +601,7 @@ async fn one_failing_object_does_not_stop_the_others() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn readers_are_found_by_arguments_environment_and_config_file() {
     let hosts = hosts();
     let mut host = host(Transport::Local, std::path::Path::new(""));
@@ -603,6 +621,7 @@ async fn readers_are_found_by_arguments_environment_and_config_file() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn process_of_another_user_is_no_reader_and_gets_no_file_read_as_root() {
     use std::os::unix::process::CommandExt as _;
     if me().0 != "root" {
@@ -629,6 +648,7 @@ async fn process_of_another_user_is_no_reader_and_gets_no_file_read_as_root() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn this_machine_has_facts_and_processes() {
     let hosts = hosts();
     let mut host = host(Transport::Local, std::path::Path::new(""));
@@ -682,6 +702,7 @@ async fn this_machine_has_facts_and_processes() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn disk_and_owner_of_a_directory_are_reported() {
     use std::os::unix::fs::DirBuilderExt as _;
     let root = tempfile::tempdir().unwrap();
@@ -696,6 +717,7 @@ async fn disk_and_owner_of_a_directory_are_reported() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn local_script_gets_neither_the_environment_nor_the_terminal() {
     assert!(std::env::var_os("CARGO_MANIFEST_DIR").is_some(), "cargo sets this variable");
     let root = tempfile::tempdir().unwrap();
@@ -710,6 +732,7 @@ async fn local_script_gets_neither_the_environment_nor_the_terminal() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn hard_link_follows_no_directory_link_that_another_user_can_replace() {
     use std::os::unix::fs::{PermissionsExt as _, symlink};
     let root = tempfile::tempdir().unwrap();
@@ -729,6 +752,7 @@ async fn hard_link_follows_no_directory_link_that_another_user_can_replace() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change() {
     use std::os::unix::fs::PermissionsExt as _;
     if me().0 != "root" {
@@ -770,6 +794,7 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn local_file_is_uploaded_unless_it_has_changed() {
     let root = tempfile::tempdir().unwrap();
     let source = tempfile::NamedTempFile::new().unwrap();
@@ -791,6 +816,7 @@ async fn local_file_is_uploaded_unless_it_has_changed() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
     let dir = tempfile::tempdir().unwrap();
     let hosts = hosts();
