@@ -33,7 +33,7 @@ use crate::view::status::{
 use crate::{backend, signing};
 
 const FILES_ONLY: &str = "These hosts are local directories, so no etcd is running.\n\
-                         To see a real cluster in local containers, run ./demo in Quorate's repository.";
+                         To see a real cluster on this machine, run ./quickstart in Quorate's repository.";
 
 /// Arguments of `status`.
 #[derive(Clone, Debug, ClapArgs)]

@@ -17,7 +17,6 @@ mod clients;
 mod cluster;
 mod compromise;
 mod data_faults;
-mod demo;
 mod docs;
 mod etcd_version;
 mod external_etcd;

@@ -177,7 +177,7 @@ fn json_summary_has_the_kind_of_each_change() {
 #[test]
 fn status_of_directory_hosts_points_to_the_demo() {
     let status = Directory::applied(&module("etcd", "")).quorate(&["status"]);
-    assert!(status.contains("./demo") && !status.contains("unreachable"), "{status}");
+    assert!(status.contains("./quickstart") && !status.contains("unreachable"), "{status}");
 }
 
 /// Returns the output of a command as one line.
