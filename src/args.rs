@@ -12,9 +12,10 @@ use std::time::Duration;
 use clap::{Arg, ArgAction, ArgMatches, Args as ClapArgs, ColorChoice, Parser};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Target};
+use quorate_engine::scope::{Extent, Goal, PlanOptions, Target};
 
 use normalize::Flags;
+
 pub use variables::VariableArgs;
 
 /// Options shared by the commands that create a plan.

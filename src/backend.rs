@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{self, SettingsBlock, settings_of};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
 use quorate_engine::state::{
     Backend, Holder, Lease as _, LockRequest, LockedState, Overwrite, Signing,
 };
@@ -21,13 +21,12 @@ use quorate_engine::value::Value;
 use quorate_providers::backend::{Kind, Settings, open};
 use serde_json::{Value as Json, json};
 
-use crate::atomic_file;
 use crate::context::{Context, Stop};
 use crate::environment::Environment;
 use crate::identity::{LocalIdentity, now};
 use crate::session::Access;
 use crate::text::{clean, rfc3339};
-use crate::{signing, terraform_names, trust, versions};
+use crate::{atomic_file, signing, terraform_names, trust, versions};
 
 /// The backend settings saved by `init`.
 #[derive(Debug)]

@@ -13,13 +13,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Secrets;
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
 use quorate_engine::state::Recipients;
 use quorate_providers::seal::{SealError, Sealer, UnsealError, Unsealer, generate_identity};
 use zeroize::Zeroizing;
 
 use crate::atomic_file;
 use crate::environment::Environment;
+
 pub use keyring::Keyring;
 pub use location::Location;
 

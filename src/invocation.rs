@@ -15,7 +15,7 @@ use quorate_engine::addr::ModulePath;
 use quorate_engine::advice::{AdvisedCommand, Argument, Help, Quorate, Scope, help};
 use quorate_engine::config::{Config, VarSource};
 use quorate_engine::diag::Diagnostics;
-use quorate_engine::plan::{Extent, Goal, PlanOptions, Target};
+use quorate_engine::scope::{Extent, Goal, PlanOptions, Target};
 
 use crate::commands::Args;
 use crate::session::registry;

@@ -91,7 +91,7 @@ fn prepare(context: &Context, args: &Args) -> Result<(), Diagnostic> {
         let scale = text.to_string_lossy().parse().ok().filter(|scale| (1..=100).contains(scale));
         let detail = "QUORATE_TIMEOUT_SCALE must be a whole number from 1 to 100.";
         let scale = scale.ok_or_else(|| Diagnostic::error("Invalid value", detail))?;
-        quorate_engine::timeout::SCALE.get_or_init(|| scale);
+        quorate_engine::world::timeout::SCALE.get_or_init(|| scale);
     }
     if let Some(dir) = &args.chdir {
         std::env::set_current_dir(dir).map_err(|error| {

@@ -10,7 +10,7 @@ use std::fmt::{self, Display, Formatter};
 
 use quorate_engine::config::{MemoryFiles, load};
 use quorate_engine::diag::Diagnostics;
-use quorate_engine::schema::{Attr, Role, Schema};
+use quorate_engine::provider::schema::{Attr, Role, Schema};
 use quorate_engine::source::Sources;
 use quorate_engine::value::{Type, Value};
 use quorate_providers::modules::{DESCRIPTIONS, ModuleFiles, builtin_modules};

@@ -2,8 +2,8 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use quorate_engine::activity::Activity;
 use quorate_engine::diag::{Diagnostic, Fault};
+use quorate_engine::world::activity::Activity;
 use quorate_providers::etcd::release::{DownloadEvent, LOCK_FILE, LockedReleaseData, ReleaseStore};
 
 use crate::environment::Environment;

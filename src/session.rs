@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::apply::{Run, Stop as StopSignal};
-use quorate_engine::clock_skew::{LaggingHost, last_to_accept};
 use quorate_engine::config::{
     Builtins, Config, DiskFiles, MemoryFiles, Missing, VarInputs, load, root_values,
 };
@@ -18,9 +17,11 @@ use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::observe::ObserveContext;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::SavedInputs;
-use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule, schedule};
+use quorate_engine::plan::{Plan, Planning, Schedule, schedule};
+use quorate_engine::preflight::certificate_start::{LaggingHost, last_to_accept};
 use quorate_engine::prepare::prepare;
-use quorate_engine::resource::{Env, Registry};
+use quorate_engine::provider::{Env, Registry};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{Backend, Holder, Lease, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
@@ -41,8 +42,8 @@ use crate::environment::Environment;
 use crate::identity::LocalIdentity;
 use crate::interrupt::{Interrupts, runtime};
 use crate::log::Logged;
-use crate::signing::KeyFile;
-use crate::{audit, recipients, releases, signers, signing, trust, versions};
+use crate::signing::{self, KeyFile};
+use crate::{audit, recipients, releases, signers, trust, versions};
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -84,7 +85,7 @@ pub struct PlanResult {
 /// Returns all available resource types and data sources.
 pub fn registry() -> Registry {
     let mut registry = quorate_providers::registry::registry();
-    quorate_engine::builtin::register(&mut registry);
+    quorate_engine::provider::terraform_data::register(&mut registry);
     registry
 }
 

@@ -15,7 +15,7 @@ use std::{fs, io};
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
 use quorate_engine::state::{
     Backend, LockedState, Overwrite, Recipients, Signing, State, StoreError, parse, peek,
     stored_text,

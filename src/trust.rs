@@ -8,7 +8,7 @@ use std::path::Path;
 
 use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
-use quorate_engine::offline::OfflinePlan;
+use quorate_engine::plan::OfflinePlan;
 use quorate_engine::world::WorldError;
 use quorate_providers::etcd::backup::bucket::Bucket;
 use quorate_providers::etcd::release::LOCK_FILE;

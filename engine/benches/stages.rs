@@ -19,19 +19,20 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bench::{Bench, Seal};
 use quorate_engine::apply::{Run, Stop, apply, revalidate};
-use quorate_engine::builtin;
 use quorate_engine::config::{Builtins, Config, DiskFiles, load};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observe::{ObserveContext, observe};
-use quorate_engine::plan::{Goal, PlanOptions, Planning, make, schedule};
-use quorate_engine::resource::Registry;
+use quorate_engine::plan::{Planning, make, schedule};
+use quorate_engine::provider::{Registry, terraform_data};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::LockedState;
+
+use bench::{Bench, Seal};
 
 /// The same allocator as in the binary.
 #[global_allocator]
@@ -167,7 +168,7 @@ fn loaded(dir: &str) -> Config {
 
 fn inputs(config: Config) -> Inputs {
     let mut registry = Registry::default();
-    builtin::register(&mut registry);
+    terraform_data::register(&mut registry);
     let files = Arc::new(DiskFiles::default());
     let variables = BTreeMap::new();
     Inputs { config: Arc::new(config), variables, registry, files, now: 0 }

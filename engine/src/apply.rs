@@ -32,10 +32,6 @@ use std::time::Instant;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
-pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
-pub use step_runner::{Conditions, Halt, StepRunner};
-pub use wait::Progress;
-
 use crate::addr::{BlockAddr, DeposedKey, InstanceAddr, Mode};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics};
@@ -44,13 +40,17 @@ use crate::event::Events;
 use crate::plan::{
     Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary, UnreachableHost,
 };
+use crate::provider::Env;
 use crate::quorum::{ObservedCluster, ObservedMember};
-use crate::resource::Env;
 use crate::state::{Entry, LockedState, StoreError};
 use crate::value::Value;
 use crate::world::Act;
 use replacement::Previous;
 use task::{Done, Intent, Task, Work};
+
+pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
+pub use step_runner::{Conditions, Halt, StepRunner};
+pub use wait::Progress;
 
 /// The user's request to stop a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

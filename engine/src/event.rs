@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use serde::{Serialize, Serializer};
 
-use crate::activity::Activity;
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::plan::Action;
 use crate::value::Text;
+use crate::world::activity::Activity;
 use crate::world::{Host, Step};
 
 /// A progress event.

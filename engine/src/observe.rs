@@ -6,7 +6,11 @@
 #![expect(clippy::disallowed_methods, reason = "events report the duration of each host query")]
 
 mod destination;
+pub(crate) mod findings;
+pub mod lost_hosts;
 mod members;
+pub(crate) mod offline;
+pub(crate) mod offline_hosts;
 mod probes;
 mod shared_round_trips;
 
@@ -15,10 +19,8 @@ use std::ops::RangeInclusive;
 use std::time::Instant;
 use std::vec::IntoIter;
 
-pub use futures_util::future::join_all;
-
-pub(crate) use self::members::probe_of;
-pub(crate) use self::probes::{probe_again, probe_in_place, probe_skipped_peers};
+use findings::inspect;
+use lost_hosts::observe_returned;
 
 use self::members::ConfiguredMembers;
 use self::shared_round_trips::SharedRoundTrips;
@@ -27,19 +29,20 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
-use crate::inspect::inspect;
-use crate::lost_host::observe_returned;
 use crate::observed::Observed;
-use crate::plan::{Desired, Goal, PlanOptions, Targeting};
+use crate::provider::schema::Schema;
+use crate::provider::sensitive::propagate;
+use crate::provider::{Env, Resource, Seen, terraform_data};
 use crate::quorum::ObservedMember;
 use crate::readable::natural_sort_key;
-use crate::refactor::{Prior, RemovedModules, reinstated, renamed};
-use crate::resource::{Env, Resource, Seen};
-use crate::schema::Schema;
-use crate::sensitive::propagate;
+use crate::scope::{Desired, Goal, PlanOptions, Targeting};
+use crate::state::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::state::{State, reconnected};
 use crate::value::Value;
-use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError};
+use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError, join_all};
+
+pub(crate) use self::members::probe_of;
+pub(crate) use self::probes::{probe_again, probe_in_place, probe_skipped_peers};
 
 /// The dependencies of [`observe`].
 #[derive(Clone, Copy)]
@@ -346,10 +349,7 @@ fn has_external_objects(inputs: &Inputs, state: &State) -> bool {
     }
     let configured = inputs.config.modules.values().flat_map(|module| module.blocks.keys());
     let mut blocks = configured.chain(state.objects.keys().map(|addr| &addr.block));
-    blocks.any(|block| {
-        let resource = inputs.registry.find_resource(&block.kind);
-        block.mode == Mode::Data || resource.is_none_or(|resource| resource.exists_outside())
-    })
+    blocks.any(|block| block.mode == Mode::Data || *block.kind != *terraform_data::KIND)
 }
 
 /// Returns the queries of the next wave: those for what is known by now, but has not been read.

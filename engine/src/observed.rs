@@ -1,20 +1,22 @@
 //! The host observations that a plan is based on.
 
+pub mod clock_skew;
+pub mod returned_host;
+
 use std::collections::{BTreeMap, BTreeSet};
 
+use clock_skew::ClockSkew;
+use returned_host::ReturnedHost;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
 use crate::advice::help;
-use crate::checks::{ControlPlaneCondition, EarlierData};
-use crate::clock_skew::ClockSkew;
 use crate::diag::Diagnostic;
-use crate::lost_host::ReturnedHost;
+use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
+use crate::provider::{Registry, Seen};
 use crate::quorum::{ObservedMember, host_address};
-use crate::resource::{Registry, Seen};
-use crate::state::Machine;
 use crate::value::{Text, Value};
-use crate::world::{Host, WorldError};
+use crate::world::{Host, Machine, WorldError};
 
 /// The observations of hosts and objects.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

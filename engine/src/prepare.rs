@@ -4,15 +4,18 @@
 //! only a part of a cluster, as with `-target`. It contacts the other members only if it turns out
 //! to need them, and is then made again.
 
+pub mod offline;
+
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
-use crate::inspect::{check_restarts, find_earlier_data, preflight};
 use crate::observe::{ObserveContext, observe, probe_skipped_peers};
 use crate::observed::Observed;
-use crate::plan::{PlanOptions, Planning, make};
+use crate::plan::{Planning, make};
+use crate::preflight::host_requirements::{check_restarts, find_earlier_data, preflight};
+use crate::preflight::{files_in_use, shared_files};
+use crate::scope::PlanOptions;
 use crate::state::State;
-use crate::{files_in_use, shared_files};
 
 /// Observes the hosts and creates a plan.
 ///

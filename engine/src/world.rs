@@ -3,26 +3,32 @@
 //! [`Query`] and [`Op`] are exhaustive, so this file shows everything that Quorate can do to a
 //! host. The implementations live elsewhere.
 
+pub mod activity;
 mod content;
 mod evidence;
 mod failure;
+pub(crate) mod holder;
+mod machine;
 mod start;
+pub mod timeout;
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holder::Holder;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
 use crate::advice::Help;
 use crate::diag::{Diagnostic, ErrorKind};
-use crate::holder::Holder;
 use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
 pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
 pub use failure::{FailureKind, RequestFailure};
+pub use futures_util::future::join_all;
+pub use machine::Machine;
 pub use start::StartRequirement;
 
 /// The port of a connection that names none.
@@ -333,7 +339,7 @@ pub enum Reply {
     /// The object does not exist or does not respond.
     Absent,
     /// The query was not sent, because its host is missing. Only the refresh of an object that
-    /// [spans hosts](crate::resource::Resource::spans_hosts) has such replies.
+    /// [spans hosts](crate::provider::Resource::spans_hosts) has such replies.
     HostMissing,
     /// A file.
     File(FileReply),
@@ -720,7 +726,7 @@ pub enum Op {
         /// A human-readable description, such as `promote infra3`.
         what: String,
     },
-    /// Polls until a condition is met. See [`crate::resource::Resource::wait_status`].
+    /// Polls until a condition is met. See [`crate::provider::Resource::wait_status`].
     Await {
         /// The condition to wait for, which only the resource type interprets.
         condition: Json,
@@ -729,7 +735,7 @@ pub enum Op {
         /// The queries to poll.
         asks: Vec<Ask>,
         /// The queries that measure the progress of each process that the condition depends on. See
-        /// [`crate::resource::Resource::activity`].
+        /// [`crate::provider::Resource::activity`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         progress: Vec<Vec<Ask>>,
         /// The timeout, which starts again with any progress.

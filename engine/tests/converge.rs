@@ -1,9 +1,10 @@
 //! Tests that plan and apply converge on the configuration.
 
-use crate::bench::{Bench, Seal};
 use quorate_engine::observe::ObserveContext;
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 use quorate_engine::state::Status;
+
+use crate::bench::{Bench, Seal};
 
 #[tokio::test]
 async fn a_chain_is_applied_and_a_second_plan_is_empty() {

@@ -6,12 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::bench::Bench;
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 use quorate_engine::state::faulty_disk::{
     DiskFault, EACCES, EIO, ENOSPC, EROFS, FaultyDisk, Survives,
 };
 use quorate_engine::state::{State, Status};
+
+use crate::bench::Bench;
 
 const FIRST: &str = r#"
     resource "toy_file" "a" {

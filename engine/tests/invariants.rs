@@ -6,9 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::{Arc, Mutex};
 
-use crate::bench::{Bench, show};
 use quorate_engine::event::{Event, Events};
-use quorate_engine::plan::{Action, Goal, Plan, PlanOptions};
+use quorate_engine::plan::{Action, Plan};
+use quorate_engine::scope::{Goal, PlanOptions};
+
+use crate::bench::{Bench, show};
 
 /// A portable, deterministic RNG (splitmix64).
 struct Rng(u64);

@@ -1,8 +1,9 @@
 //! Tests that values, keys and references behave as in Terraform.
 
-use crate::bench::{Bench, text};
 use quorate_engine::diag::Diagnostics;
-use quorate_engine::validate::validate;
+use quorate_engine::evaluation::validate::validate;
+
+use crate::bench::{Bench, text};
 
 fn data(name: &str, more: &str) -> String {
     format!("resource \"terraform_data\" \"{name}\" {{\n{more}\n}}\n")

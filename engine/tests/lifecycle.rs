@@ -1,8 +1,9 @@
 //! Tests for renames and `lifecycle` blocks, and for planning options.
 
-use crate::bench::Bench;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::state::Status;
+
+use crate::bench::Bench;
 
 fn file(name: &str, path: &str, more: &str) -> String {
     format!(

@@ -1,10 +1,11 @@
 //! Maintenance steps are journaled and interrupted like the steps of a plan.
 
-use crate::bench::Bench;
 use quorate_engine::apply::{Conditions, Halt, StepRunner, Stop};
-use quorate_engine::resource::WaitStatus;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Expect, Host, Op, Step};
 use tokio::sync::watch;
+
+use crate::bench::Bench;
 
 fn steps() -> [Step; 3] {
     ["h1", "h2", "h3"].map(|name| {

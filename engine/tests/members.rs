@@ -1,7 +1,8 @@
 //! Cluster members change one at a time, in order, and a failure stops the rollout.
 
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
+
 use crate::bench::Bench;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
 
 /// Returns a configuration with one member per host. The first is the leader.
 fn members(hosts: &[&str], content: &str) -> String {

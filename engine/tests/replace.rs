@@ -1,7 +1,8 @@
 //! Tests the ordering of replacements and their dependents, and recovery from partial failures.
 
+use quorate_engine::scope::Goal;
+
 use crate::bench::Bench;
-use quorate_engine::plan::Goal;
 
 /// Returns a configuration with `a` at `path`, followed by its dependents.
 fn hcl(path: &str, first: bool, dependents: &str) -> String {

@@ -1,7 +1,9 @@
 //! An unreachable host does not block changes on the other hosts.
 
+use quorate_engine::plan::Plan;
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
+
 use crate::bench::{Bench, show};
-use quorate_engine::plan::{Extent, Goal, Plan, PlanOptions};
 
 /// Returns a configuration with a certificate and a member per host, and a cluster resource. Each
 /// member depends on all certificates.

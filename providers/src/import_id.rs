@@ -4,7 +4,7 @@
 
 use quorate_engine::advice::Help;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
 use crate::attrs;

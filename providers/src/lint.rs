@@ -2,7 +2,7 @@
 
 use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Severity};
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 
 /// A configuration problem, detected before anything is changed.
 #[derive(Debug, Clone, PartialEq, Eq)]

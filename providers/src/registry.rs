@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::resource::Registry;
+use quorate_engine::provider::Registry;
 
 use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;

@@ -1,6 +1,6 @@
 //! Attribute validators for [`Attr::validated_by`]. Each returns a clause that names the problem.
 //!
-//! [`Attr::validated_by`]: quorate_engine::schema::Attr::validated_by
+//! [`Attr::validated_by`]: quorate_engine::provider::schema::Attr::validated_by
 
 use quorate_engine::value::Value;
 
@@ -132,7 +132,7 @@ pub fn no_lines(value: &Value) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_engine::schema::Role;
+    use quorate_engine::provider::schema::Role;
     use quorate_engine::value::Type;
 
     use super::*;

@@ -3,20 +3,20 @@
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
+use quorate_engine::provider::schema::{Role, Schema};
+use quorate_engine::provider::{
+    Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource,
+};
 use quorate_engine::quorum::{
     ChangePhase, ChangeRef, ClusterCondition, MemberChangeKind, ObservedCluster, Rollout, Turn,
 };
-use quorate_engine::resource::{
-    Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource,
-};
-use quorate_engine::schema::{Role, Schema};
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{FileReply, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
 
 use crate::attrs;
 use crate::seal::{Sealer, Unsealer, generate_identity};
-use quorate_engine::digest::sha256_hex;
 
 /// 2026-01-01T00:00:00Z.
 pub(crate) const NOW: i64 = 1_767_225_600;

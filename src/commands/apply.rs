@@ -9,13 +9,13 @@ use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
-use quorate_engine::clock_skew::LaggingHost;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Goal, Plan, PlanOptions, Planning, Schedule};
+use quorate_engine::plan::{Plan, Planning, Schedule};
+use quorate_engine::preflight::certificate_start::LaggingHost;
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
-
 use tokio::runtime::Runtime;
 
 use super::reporter::Reporter;

@@ -6,8 +6,9 @@ use std::time::Duration;
 use clap::{Args as ClapArgs, Subcommand};
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
-use quorate_engine::state::{Entry, IssuedCertificate, Issuer, LockedState, RemovedCa, State};
+use quorate_engine::provider::{IssuedCertificate, Issuer, RemovedCa};
+use quorate_engine::scope::Target;
+use quorate_engine::state::{Entry, LockedState, State};
 use quorate_engine::suggest::did_you_mean;
 use quorate_providers::etcd::clients::{
     ClientName, certificate_status, endpoints, issue, trusted_cas,
@@ -19,15 +20,13 @@ use serde_json::json;
 
 use super::state_edit::record;
 use crate::args::{LockArgs, duration};
-use crate::atomic_file;
-use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
 use crate::session::{lock_state, peek, registry, with_hosts};
-use crate::signers;
 use crate::text::{clean, rfc3339};
 use crate::view::kubernetes::write_certificates;
+use crate::{atomic_file, audit, signers};
 
 /// The subcommands of `cert`.
 #[derive(Clone, Debug, Subcommand)]

@@ -11,7 +11,7 @@ use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::Stop;
 use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Host, WorldError};
 use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};

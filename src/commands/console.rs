@@ -8,8 +8,8 @@ use std::path::PathBuf;
 use clap::Args as ClapArgs;
 use quorate_engine::config::{Config, DiskFiles, Missing, has_configuration};
 use quorate_engine::config_graph::build;
-use quorate_engine::console::Console;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::evaluation::console::Console;
 use quorate_engine::state::{FileStore, State};
 use quorate_engine::syntax::parse_expression;
 

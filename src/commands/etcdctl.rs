@@ -9,7 +9,7 @@ use std::process::Stdio;
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
+use quorate_engine::scope::Target;
 use quorate_engine::world::{Look as _, Query};
 use quorate_providers::etcd::clients::etcdctl_script;
 use quorate_providers::etcd::{KnownMember, find_cluster};

@@ -4,8 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
-use quorate_engine::world::Look;
+use quorate_engine::world::{Look, join_all};
 use quorate_providers::etcd::health::new_nodes;
 
 use super::initial_configuration::{MemberArg, quoted};

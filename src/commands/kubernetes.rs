@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, Subcommand};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
+use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
 use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};

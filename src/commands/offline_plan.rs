@@ -9,8 +9,8 @@ use std::sync::Arc;
 use quorate_engine::config::Missing;
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, ErrorKind, Fault};
-use quorate_engine::offline;
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::prepare::offline;
+use quorate_engine::scope::PlanOptions;
 
 use super::plan::{PlanArgs, exit_status};
 use super::plan_file;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
 use quorate_engine::state::{OpenError, State, StoredOutput};
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::value::{Text, Type, Value};

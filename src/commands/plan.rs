@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Goal, Plan};
+use quorate_engine::plan::Plan;
+use quorate_engine::scope::Goal;
 
 use super::reporter::Reporter;
 use super::{offline_plan, plan_file};

@@ -1,9 +1,8 @@
 //! Saved plan files. They are written atomically with mode 0600, and rejected if damaged or stale.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::config::{FileSnapshot, has_configuration};
@@ -11,12 +10,12 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::observed::Observed;
-use quorate_engine::offline::OfflinePlan;
 use quorate_engine::plan::saved::{
     self, Contents, PlanFileError, Saved, SavedInputs, StateChange, Viewable,
 };
-use quorate_engine::plan::{Goal, Planning, make};
-use quorate_engine::resource::Env as _;
+use quorate_engine::plan::{OfflinePlan, Planning, make};
+use quorate_engine::provider::Env as _;
+use quorate_engine::scope::Goal;
 use quorate_engine::state::{QuorateVersion, State};
 use serde_json::json;
 

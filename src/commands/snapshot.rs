@@ -14,8 +14,8 @@ use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
-use quorate_engine::plan::configured_values;
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
+use quorate_engine::scope::configured_values;
 use quorate_engine::state::{Entry, LockedState, RestoreProof, State, sealed_attributes};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::bucket::Bucket;
@@ -29,14 +29,14 @@ use quorate_providers::etcd::health::diagnosis::age;
 use quorate_providers::etcd::health::hashkv::pick_snapshot_source;
 use quorate_providers::etcd::health::status::{MemberHost, clusters, detect_members};
 use quorate_providers::etcd_api::DataHash;
-use quorate_providers::kubeadm::{CLUSTER, recovery::check_kept};
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::recovery::check_kept;
 use quorate_providers::transport::Hosts;
 use quorate_providers::units::size;
 
 use self::catalog::{Catalog, Fetched};
 use super::maintenance::{begin, printer};
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
-use crate::audit;
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;
@@ -44,7 +44,7 @@ use crate::interrupt::Interrupts;
 use crate::session::{checkout, lock_state, peek, registry, with_hosts};
 use crate::text::{clean, rfc3339, stamp};
 use crate::view::meter::ticker;
-use crate::{backend, downloads};
+use crate::{audit, backend, downloads};
 
 /// The subcommands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]

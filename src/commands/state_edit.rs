@@ -4,7 +4,7 @@ use clap::Args as ClapArgs;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
+use quorate_engine::scope::Target;
 use quorate_engine::state::{Entry, LockedState, State, StoreError};
 use quorate_engine::suggest::did_you_mean;
 

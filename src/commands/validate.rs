@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use clap::Args as ClapArgs;
 use quorate_engine::config::Missing;
-use quorate_engine::validate::{unknown_variables, validate};
+use quorate_engine::evaluation::validate::{unknown_variables, validate};
 
 use crate::args::VariableArgs;
 use crate::backend::configured_settings;

@@ -2,7 +2,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::validate::validate;
+use quorate_engine::evaluation::validate::validate;
 
 use super::*;
 

@@ -2,8 +2,9 @@
 //! already shows, are hidden.
 
 use quorate_engine::addr::Key;
-use quorate_engine::plan::{Action, Change, Drift, Goal, PlannedObject, ReplaceReason};
-use quorate_engine::schema::Role;
+use quorate_engine::plan::{Action, Change, Drift, PlannedObject, ReplaceReason};
+use quorate_engine::provider::schema::Role;
+use quorate_engine::scope::Goal;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Op;
 

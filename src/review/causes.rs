@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::plan::{Cause, Causes};
-use quorate_engine::schema::Role;
+use quorate_engine::provider::schema::Role;
 use quorate_engine::value::Text;
 
 use super::schemas::attr;

@@ -7,8 +7,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::plan::{Action, Cause, Drift, Goal, Plan, PlannedObject};
-use quorate_engine::schema::Role;
+use quorate_engine::plan::{Action, Cause, Drift, Plan, PlannedObject};
+use quorate_engine::provider::schema::Role;
+use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 
 use super::attributes::is_hidden;

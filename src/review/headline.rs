@@ -1,6 +1,7 @@
 //! Summary sentences for a whole plan.
 
-use quorate_engine::plan::{Action, Extent, Goal, Plan, Summary};
+use quorate_engine::plan::{Action, Plan, Summary};
+use quorate_engine::scope::{Extent, Goal};
 
 /// Explains what was compared, for a plan without changes.
 pub fn no_changes_sentence(plan: &Plan) -> String {

@@ -1,6 +1,6 @@
 //! The line for Kubernetes in a plan's summary, in `status`, and at the end of an apply.
 
-use quorate_engine::checks::ControlPlaneCondition;
+use quorate_engine::provider::host_checks::ControlPlaneCondition;
 use serde_json::{Value as Json, json};
 
 use crate::text::{count, rfc3339};

@@ -1,7 +1,7 @@
 //! Says when an upgrade of Quorate itself changes the members.
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::schema::Role;
+use quorate_engine::provider::schema::Role;
 use quorate_engine::state::QuorateVersion;
 
 use super::changes::{Change, ChangeKind};

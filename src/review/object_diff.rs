@@ -2,7 +2,7 @@
 
 use quorate_engine::addr::{InstanceAddr, Mode};
 use quorate_engine::plan::{Action, Change, Drift, Plan, PlannedObject, ReplaceOrder};
-use quorate_engine::resource::Rollback;
+use quorate_engine::provider::Rollback;
 use quorate_engine::world::Step;
 
 use super::attributes::{changed, drifted};

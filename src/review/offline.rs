@@ -2,7 +2,7 @@
 
 use std::time::UNIX_EPOCH;
 
-use quorate_engine::offline::Assumptions;
+use quorate_engine::plan::Assumptions;
 use serde::Serialize;
 
 use super::Field;

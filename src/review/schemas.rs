@@ -3,8 +3,8 @@
 use std::sync::LazyLock;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::resource::Registry;
-use quorate_engine::schema::{Attr, Schema};
+use quorate_engine::provider::Registry;
+use quorate_engine::provider::schema::{Attr, Schema};
 
 static REGISTRY: LazyLock<Registry> = LazyLock::new(quorate_providers::registry::registry);
 

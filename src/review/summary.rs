@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::checks::{ControlPlaneCondition, EarlierData};
-use quorate_engine::plan::{Action, Extent, Plan, PlannedObject};
+use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::provider::host_checks::{ControlPlaneCondition, EarlierData};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind, Rollout};
+use quorate_engine::scope::Extent;
 use quorate_engine::state::RecipientChange;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use indicatif::ProgressBar;
-use quorate_engine::activity::{Activity, Amount};
+use quorate_engine::world::activity::{Activity, Amount};
 use quorate_providers::units::size;
 
 use super::progress::{REPORT_INTERVAL, row};

@@ -8,7 +8,8 @@ pub(super) mod tests;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use quorate_engine::plan::{Extent, Goal, Plan};
+use quorate_engine::plan::Plan;
+use quorate_engine::scope::{Extent, Goal};
 
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{

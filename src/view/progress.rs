@@ -13,20 +13,20 @@ use std::io::Write;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use quorate_engine::activity::Activity;
 use quorate_engine::addr::{InstanceAddr, Key};
 use quorate_engine::event::{Event, Events};
 use quorate_engine::plan::{Action, Plan};
 use quorate_engine::world::Host;
+use quorate_engine::world::activity::Activity;
 
 use super::event::{participle, sentence};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{Detail, grouped, host_of, is_folded, is_member};
 use crate::text::{clean, seconds};
+use screen::{Live, Screen};
 
 pub(super) use screen::row;
-use screen::{Live, Screen};
 pub use summary::{Command, headline, is_finished, write_next_command, write_summary};
 
 /// The interval between "Still creating..." lines for an object.

@@ -25,7 +25,7 @@ fn every_object_in_a_state_of_0_1_0_fits_its_schema() {
     }
     assert_eq!(state.known_backups.len(), 1);
     let mut registry = registry();
-    quorate_engine::builtin::register(&mut registry);
+    quorate_engine::provider::terraform_data::register(&mut registry);
     for (addr, stored) in &state.objects {
         assert!(stored.value(addr, &registry).is_some(), "{addr}");
     }

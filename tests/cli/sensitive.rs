@@ -9,7 +9,7 @@ use quorate_engine::addr::Mode;
 use quorate_engine::config::{MemoryFiles, load};
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::schema::Role;
+use quorate_engine::provider::schema::Role;
 use quorate_engine::source::Sources;
 use quorate_engine::value::Type;
 use quorate_providers::modules::{DESCRIPTIONS, builtin_modules};
@@ -96,7 +96,7 @@ fn assert_no_leak(workspace: &Workspace, secret: &str) -> String {
 #[test]
 fn secret_in_any_attribute_of_any_schema_is_rejected_or_hidden() {
     let mut registry = quorate_providers::registry::registry();
-    quorate_engine::builtin::register(&mut registry);
+    quorate_engine::provider::terraform_data::register(&mut registry);
     let resources = registry.resource_kinds().map(|kind| ("resource", Mode::Managed, kind));
     let kinds = resources.chain(registry.data_kinds().map(|kind| ("data", Mode::Data, kind)));
     let (workspace, mut accepted) = (workspace(""), BTreeSet::new());

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use super::Progress;
-use crate::activity::Activity;
+use crate::world::activity::Activity;
 use crate::world::{Act, Content, Host, Op, Position, Step, StepResults, Tracker};
 
 /// The interval between reports. A faster batch is reported as a whole.

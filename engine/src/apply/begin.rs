@@ -12,8 +12,8 @@ use super::{Coordinator, InFlight};
 use crate::diag::Diagnostic;
 use crate::event::Event;
 use crate::plan::{Action, ReplaceOrder};
+use crate::provider::schema::Schema;
 use crate::quorum::MemberChangeKind;
-use crate::schema::Schema;
 use crate::state::{Entry, Record, Status, StepProgress, Stored};
 use crate::value::Value;
 

@@ -6,9 +6,9 @@
 
 use super::Coordinator;
 use crate::addr::InstanceAddr;
+use crate::provider::Registry;
 use crate::quorum::lineage::{ClusterRecord, Standing, is_split};
 use crate::quorum::{ClusterId, MemberIds, ObservedCluster, ObservedMember};
-use crate::resource::Registry;
 use crate::state::{Entry, Stored};
 use crate::value::Value;
 
@@ -26,16 +26,14 @@ impl Coordinator<'_> {
         let planned = &self.plan.objects[index];
         let is_imported = planned.importing.is_some();
         let Some(resource) = registry.find_resource(&planned.addr.block.kind) else { return };
-        // This is called for objects of every type, but only one that describes a cluster has an
-        // ID.
-        let Some(id) = resource.cluster_id(object) else { return };
+        let Some(kind) = resource.whole_cluster() else { return };
+        let Some(id) = kind.cluster_id(object) else { return };
         // The entries of members that were imported just now may still be pending.
         self.flush();
         let state = self.state.state();
         let mut members = Vec::new();
         for member in state.cluster_objects(registry) {
-            if registry.membership(&member.addr).is_some()
-                && resource.has_member(object, &member.attrs)
+            if registry.membership(&member.addr).is_some() && kind.has_member(object, &member.attrs)
             {
                 members.push(member.addr);
             }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::resource::Planned;
+use crate::provider::Planned;
 use crate::value::{Text, Value};
 use crate::world::Step;
 

@@ -6,8 +6,9 @@ use super::Coordinator;
 use super::stored::output_store_error;
 use crate::addr::ModulePath;
 use crate::config_graph::Node;
-use crate::plan::{Action, Extent, Goal, Job, Plan};
+use crate::plan::{Action, Job, Plan};
 use crate::quorum::MemberChangeKind;
+use crate::scope::{Extent, Goal};
 use crate::state::{Entry, Record, Stored, StoredOutput};
 use crate::value::{Text, Type, Value};
 

@@ -6,7 +6,7 @@ use super::Coordinator;
 use super::replacement::Previous;
 use super::task::{Intent, Task};
 use crate::addr::InstanceAddr;
-use crate::refactor::in_order;
+use crate::state::refactor::in_order;
 use crate::state::{Entry, LostHost};
 use crate::value::{Text, Value};
 

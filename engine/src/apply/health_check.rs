@@ -16,13 +16,14 @@ use crate::advice::{Quorate, help};
 use crate::diag::Diagnostic;
 use crate::event::{Event, IgnoreEvents};
 use crate::observe::{ObserveContext, probe_in_place};
-use crate::plan::{Goal, PlannedObject};
+use crate::plan::PlannedObject;
 use crate::quorum::{
     ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, group_into_clusters,
 };
+use crate::scope::Goal;
 use crate::state::{Entry, Record, Stored};
-use crate::timeout::scaled;
 use crate::value::Value;
+use crate::world::timeout::scaled;
 
 /// How long a cluster may take to become healthy after the last change.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -209,7 +210,7 @@ impl Coordinator<'_> {
         let context =
             ObserveContext { look: &*self.run.world, env: &*self.run.env, events: &IgnoreEvents };
         probe_in_place(self.run.inputs, context, &mut members).await;
-        group_into_clusters(&members, &|addr| self.run.inputs.registry.membership(addr))
+        group_into_clusters(&members, &self.run.inputs.registry)
     }
 
     /// Stores health check results in the objects that depend on a cluster. With the revision, a
@@ -226,7 +227,8 @@ impl Coordinator<'_> {
                 }
                 let Some(resource) = registry.find_resource(&addr.block.kind) else { continue };
                 let Some(attrs) = stored.value(addr, registry) else { continue };
-                let Some(updated) = resource.after_health_check(&attrs, cluster) else { continue };
+                let Some(kind) = resource.whole_cluster() else { continue };
+                let Some(updated) = kind.after_health_check(&attrs, cluster) else { continue };
                 let Ok(record) = Record::new(&updated, resource.schema().ty(), &*self.run.env)
                 else {
                     continue;

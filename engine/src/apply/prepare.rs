@@ -10,7 +10,7 @@ use crate::advice::{Quorate, Scope, help};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Configured;
 use crate::plan::Change;
-use crate::resource::{Planned, RealizeRequest, Resource};
+use crate::provider::{Planned, RealizeRequest, Resource};
 use crate::value::Value;
 
 impl Coordinator<'_> {

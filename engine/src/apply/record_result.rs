@@ -11,8 +11,10 @@ use super::{Coordinator, InFlight};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::plan::{Action, Change, Goal, Job, PlannedObject};
-use crate::state::{Entry, Origin, RemovedCa, Stored};
+use crate::plan::{Action, Change, Job, PlannedObject};
+use crate::provider::RemovedCa;
+use crate::scope::Goal;
+use crate::state::{Entry, Origin, Stored};
 use crate::value::Value;
 
 impl Coordinator<'_> {

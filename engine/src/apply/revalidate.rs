@@ -15,17 +15,19 @@ use super::Run;
 use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
 use crate::event::IgnoreEvents;
-use crate::inspect::check_restarts;
-use crate::lost_host::machine_id_of;
+use crate::observe::lost_hosts::machine_id_of;
 use crate::observe::{ObserveContext, probe_again, query_clocks};
 use crate::observed::Observed;
-use crate::plan::{Plan, PlannedObject, Planning, Schedule, observed_clusters, refuse_actions};
+use crate::plan::{
+    Plan, PlannedObject, Planning, Schedule, clocks, observed_clusters, refuse_actions,
+};
+use crate::preflight::host_requirements::check_restarts;
+use crate::preflight::{files_in_use, shared_files};
+use crate::provider::Registry;
 use crate::quorum::{ObservedMember, ProbeResult, change_since};
-use crate::resource::Registry;
 use crate::state::{LockedState, State};
 use crate::value::Text;
 use crate::world::Host;
-use crate::{clock_skew, files_in_use, shared_files};
 
 /// How long a cluster must differ from the plan before the plan is stale. Outlasts an election.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -100,7 +102,7 @@ pub async fn revalidate(
     let mut errors = Diagnostics::default();
     // Only modules in which the plan issues a certificate count. Otherwise one wrong clock would
     // block every cluster.
-    let certificate_hosts = clock_skew::relevant_hosts(plan, registry, |_| false);
+    let certificate_hosts = clocks::relevant_hosts(plan, registry, |_| false);
     let ((), (), shared, unstartable, assumptions) = tokio::join!(
         query_clocks(&certificate_hosts, context, &mut clock_readings),
         files_in_use::check(&planning, registry, context.look, &mut errors),

@@ -3,8 +3,7 @@
 use super::{Coordinator, Stop, stopped};
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::observe::join_all;
-use crate::world::{Act, Op, Reply, Step, StepResults, WorldError};
+use crate::world::{Act, Op, Reply, Step, StepResults, WorldError, join_all};
 
 impl Coordinator<'_> {
     /// Runs the steps that protect the data before or after a plan's changes, such as a snapshot or

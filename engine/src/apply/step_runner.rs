@@ -8,20 +8,19 @@ use tokio::sync::watch;
 
 use super::wait::{Progress, Wait, WaitError};
 use super::{Stop, batch, safeguards, stopped};
-use crate::activity::Activity;
-use crate::observe::join_all;
-use crate::resource::WaitStatus;
-use crate::sensitive::Secrets;
+use crate::provider::WaitStatus;
+use crate::provider::sensitive::Secrets;
 use crate::state::{Checkpoint, Entry, LockedState, StepProgress, StoreError};
 use crate::value::Text;
-use crate::world::{Act, Host, Op, Reply, Step, WorldError};
+use crate::world::activity::Activity;
+use crate::world::{Act, Host, Op, Reply, Step, WorldError, join_all};
 
 /// Interprets the replies to the queries of [`Op::Await`] steps.
 #[derive(Clone, Copy)]
 pub struct Conditions {
-    /// See [`crate::resource::Resource::wait_status`].
+    /// See [`crate::provider::Resource::wait_status`].
     pub status: fn(&Step, &[Reply]) -> WaitStatus,
-    /// See [`crate::resource::Resource::activity`].
+    /// See [`crate::provider::Resource::activity`].
     pub activity: fn(&[Reply]) -> Option<Activity>,
 }
 

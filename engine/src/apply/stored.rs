@@ -4,7 +4,7 @@ use super::missing_type;
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::plan::{PlannedObject, Source};
-use crate::resource::{Env, Registry};
+use crate::provider::{Env, Registry};
 use crate::state::{Origin, Record, RecordError, Stored};
 use crate::value::Value;
 

@@ -11,13 +11,13 @@ use crate::advice::{Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
 use crate::event::{Event, Events};
-use crate::observe::join_all;
 use crate::plan::Reader;
-use crate::resource::{DataSource, Env, RealizeRequest, Realized, Resource, Rollback};
-use crate::sensitive::Secrets;
-use crate::state::IssuedCertificate;
+use crate::provider::sensitive::Secrets;
+use crate::provider::{
+    DataSource, Env, IssuedCertificate, RealizeRequest, Realized, Resource, Rollback,
+};
 use crate::value::Value;
-use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldError};
+use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldError, join_all};
 
 /// A request to the coordinator to journal what a task is about to do. `durable` receives a message
 /// once the task may go on, and is closed if it must stop.

@@ -11,13 +11,12 @@ use tokio::time::Instant;
 
 use super::task::ask;
 use super::{Stop, stopped};
-use crate::activity::{Activity, HighWaterMarks};
 use crate::advice::Help;
-use crate::observe::join_all;
-use crate::resource::WaitStatus;
-use crate::sensitive::Secrets;
-use crate::timeout::{HELP, scaled};
-use crate::world::{Ask, FailureEffect, Look, Op, Query, Reply, Step, WorldError};
+use crate::provider::WaitStatus;
+use crate::provider::sensitive::Secrets;
+use crate::world::activity::{Activity, HighWaterMarks};
+use crate::world::timeout::{HELP, scaled};
+use crate::world::{Ask, FailureEffect, Look, Op, Query, Reply, Step, WorldError, join_all};
 
 /// The interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -12,11 +12,13 @@
 //! only names the block.
 
 mod body;
+pub mod console;
 mod expansion;
 mod import;
 mod locations;
 mod scope;
 mod tables;
+pub mod validate;
 mod value_budget;
 mod variable;
 
@@ -24,22 +26,22 @@ use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-pub use body::Configured;
-pub use import::ImportRequest;
-pub use locations::Locations;
-pub(crate) use locations::caller;
-pub use tables::{InstanceRef, Instances, ModuleAt, NodeRef, Shape, Tables};
-
 use crate::addr::{InstanceAddr, ModulePath};
 use crate::config::{Block, Config};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::context::Files;
 use crate::diag::{Diagnostic, Diagnostics, Reported, Severity};
 use crate::eval::evaluate;
-use crate::resource::Registry;
+use crate::provider::Registry;
 use crate::source::Span;
 use crate::value::{Text, Type, UnknownCause, Value};
 use value_budget::{Refusal, ValueBudget};
+
+pub use body::Configured;
+pub use import::ImportRequest;
+pub use locations::Locations;
+pub(crate) use locations::caller;
+pub use tables::{InstanceRef, Instances, ModuleAt, NodeRef, Shape, Tables};
 
 /// The inputs of an evaluation. Evaluation is deterministic given these.
 #[derive(Clone)]

@@ -3,10 +3,10 @@
 use super::{Lookup, Subject};
 use crate::addr::InstanceAddr;
 use crate::evaluation::Inputs;
-use crate::footprint::{Footprint, owned_by};
 use crate::observed::Alias;
+use crate::provider::Registry;
+use crate::provider::footprint::{Footprint, owned_by};
 use crate::quorum::host_address;
-use crate::resource::Registry;
 use crate::state::{State, Stored};
 use crate::value::Value;
 use crate::world::{Ask, Query, Reply, Requirement};

@@ -6,10 +6,10 @@ use super::{Lookup, Subject};
 use crate::addr::InstanceAddr;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Desired, PlanOptions};
+use crate::provider::sensitive::propagate;
+use crate::provider::{Registry, Seen};
 use crate::quorum::{ObservedMember, group_into_clusters};
-use crate::resource::{Registry, Seen};
-use crate::sensitive::propagate;
+use crate::scope::{Desired, PlanOptions};
 use crate::state::{State, Status};
 use crate::value::Value;
 
@@ -74,7 +74,7 @@ fn without_mere_files(
         }
     }
     members.retain(|_, member| *member != ObservedMember::default());
-    let clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
+    let clusters = group_into_clusters(&members, registry);
     clusters
         .into_iter()
         .filter(|cluster| cluster.members.keys().any(|addr| real.contains(addr)))

@@ -7,9 +7,9 @@ use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::PlanOptions;
+use crate::provider::sensitive::Secrets;
 use crate::quorum::{ObservedMember, ProbeResult, group_into_clusters, with_peers};
-use crate::sensitive::Secrets;
+use crate::scope::PlanOptions;
 use crate::value::Value;
 use crate::world::{Host, Reply};
 
@@ -42,7 +42,7 @@ pub(crate) async fn probe_skipped_peers(
     if observed.skipped_members.is_empty() {
         return false;
     }
-    let clusters = group_into_clusters(&observed.members, &|addr| inputs.registry.membership(addr));
+    let clusters = group_into_clusters(&observed.members, &inputs.registry);
     let mut probes = Vec::new();
     for addr in with_peers(members, &clusters) {
         let was_skipped = observed.skipped_members.remove(&addr);

@@ -191,7 +191,7 @@ mod tests {
     use crate::config::{MemoryFiles, load};
     use crate::diag::Diagnostics;
     use crate::plan::Change;
-    use crate::resource::Planned;
+    use crate::provider::Planned;
     use crate::source::Sources;
 
     const ROOT: &str = r#"

@@ -2,41 +2,35 @@
 
 mod builtin_modules;
 mod cause;
-mod check;
-mod dependencies;
-mod desired;
-mod import;
-mod options;
+mod offline;
+mod path_conflicts;
 mod planner;
 pub mod saved;
 mod schedule;
-mod targeting;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::verify::{Safeguarder, Safeguards, ScheduledObject, ScheduledPlan, Verifier};
-pub use cause::{Cause, Causes};
-pub(crate) use desired::Desired;
-pub use desired::configured_values;
-pub(crate) use import::ImportedObject;
-pub use options::{Extent, Goal, PlanOptions, Target};
-pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
-pub(crate) use planner::{observed_clusters, refuse_actions};
-pub use schedule::{Job, Schedule, schedule};
-pub(crate) use targeting::Targeting;
-
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
-use crate::checks::{ControlPlaneCondition, EarlierData};
 use crate::diag::Diagnostic;
-use crate::offline::Assumptions;
+use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
+use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
-use crate::resource::{Planned, Registry, Rollback};
-use crate::state::{IssuedCertificate, Machine, QuorateVersion, RecipientChange};
+use crate::scope::{Extent, PlanOptions};
+use crate::state::{QuorateVersion, RecipientChange};
 use crate::value::{Text, Value};
-use crate::world::{Host, Step, WorldError};
+use crate::world::{Host, Machine, Step, WorldError};
+
+pub use crate::provider::scheduled_plan::{
+    Safeguarder, Safeguards, ScheduledObject, ScheduledPlan, Verifier,
+};
+pub use cause::{Cause, Causes};
+pub use offline::{Assumptions, OfflinePlan};
+pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
+pub(crate) use planner::{clocks, observed_clusters, refuse_actions};
+pub use schedule::{Job, Schedule, schedule};
 
 /// The kind of a change, for sorting, counting and symbols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -410,7 +404,7 @@ pub struct Plan {
     /// The values that those objects had when they were last applied, without secrets.
     pub previously_reviewed: BTreeMap<InstanceAddr, BTreeMap<Text, serde_json::Value>>,
     /// The steps around all changes.
-    pub safeguards: crate::verify::Safeguards,
+    pub safeguards: crate::provider::scheduled_plan::Safeguards,
     /// The causes of the changes that can be traced to configured attributes.
     pub causes: BTreeMap<InstanceAddr, Causes>,
     /// The older version of Quorate that last applied the configuration, if this one has not.

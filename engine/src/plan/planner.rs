@@ -4,7 +4,7 @@
 //! values from one stage into another.
 
 mod change;
-mod checks;
+pub(crate) mod clocks;
 mod deposed;
 mod destinations;
 mod destruction;
@@ -24,23 +24,15 @@ mod renewal;
 mod request;
 mod returned_hosts;
 mod safety;
+mod unfinished_restore;
+mod unmatched_addresses;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
-pub use member_data::MemberAction;
-pub(crate) use member_data::refuse_actions;
-pub use member_inputs::Reader;
-pub(crate) use members::observed_clusters;
-pub use request::Request;
-
-use super::targeting::HeldBack;
-use super::{
-    Action, Change, Desired, Extent, Goal, OutputChange, Plan, PlanOptions, PlannedObject,
-    Targeting, UnreachableHost,
-};
+use super::{Action, Change, OutputChange, Plan, PlannedObject, UnreachableHost};
 use crate::addr::{ConfigAddr, InstanceAddr, Mode, ModulePath};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::{Diagnostic, Diagnostics, Fault, Reported};
@@ -48,10 +40,12 @@ use crate::evaluation::{
     Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler, InstanceRef, Tables,
     visible,
 };
-use crate::lost_host::DecodedHost;
 use crate::observed::Observed;
 use crate::quorum::{ObservedCluster, ObservedMember};
-use crate::refactor::Prior;
+use crate::scope::HeldBack;
+use crate::scope::{Desired, Extent, Goal, PlanOptions, Targeting};
+use crate::state::lost_objects::DecodedHost;
+use crate::state::refactor::Prior;
 use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
 use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
@@ -60,6 +54,12 @@ use destinations::OccupiedDestination;
 use involvement::Objection;
 use members::{ClustersByMember, Turns};
 use safety::Scope;
+
+pub use member_data::MemberAction;
+pub(crate) use member_data::refuse_actions;
+pub use member_inputs::Reader;
+pub(crate) use members::observed_clusters;
+pub use request::Request;
 
 /// A plan together with the data needed to apply it.
 pub struct Planning {
@@ -175,7 +175,7 @@ fn attempt(
     }
     if let Some(desired) = &desired {
         let refusal =
-            checks::unfinished_restore(&state, &inputs.registry, desired, options, &targeting);
+            unfinished_restore::refusal(&state, &inputs.registry, desired, options, &targeting);
         diagnostics.extend_with(refusal);
     }
     diagnostics.reported()?;
@@ -390,7 +390,7 @@ impl<'a> Planner<'a> {
         self.remove_filters_first();
         self.protect_member_inputs();
         self.annotate(&tables);
-        super::check::check(&self.plan, &self.inputs.registry, diagnostics);
+        crate::plan::path_conflicts::check(&self.plan, &self.inputs.registry, diagnostics);
         diagnostics.reported()?;
         // Those checks come first, because they name the object whose files are in the way.
         self.refuse_occupied_destinations(diagnostics);

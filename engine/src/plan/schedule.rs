@@ -19,10 +19,11 @@ use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::Diagnostic;
 use crate::evaluation::NodeRef;
 use crate::graph::Graph;
-use crate::refactor::Prior;
 use crate::state::State;
+use crate::state::refactor::Prior;
 use crate::value::Text;
-pub use crate::verify::Job;
+
+pub use crate::provider::scheduled_plan::Job;
 
 /// All jobs of a plan.
 #[derive(Debug)]

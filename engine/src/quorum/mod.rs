@@ -28,12 +28,12 @@ use crate::value::Text;
 pub(crate) use assumptions::change_since;
 pub use ids::{ClusterId, MemberId, MemberIds};
 pub use observed_cluster::{
-    ClusterCondition, MemberKey, MemberReport, MemberView, Membership, ObservedCluster,
-    ObservedMember, ProbeResult, ViewedMember,
+    ClusterCondition, MemberKey, MemberReport, MemberView, ObservedCluster, ObservedMember,
+    ProbeResult, ViewedMember,
 };
 pub use rollout::{ChangePhase, ChangeRef, Rollout, Stage, Turn};
 pub use topology::{
-    ListEntry, MemberIdentity, MembershipOf, group_into_clusters, host_address, match_members,
+    ListEntry, MemberIdentity, MemberKeys, group_into_clusters, host_address, match_members,
 };
 pub(crate) use topology::{block_of, with_peers};
 

@@ -6,118 +6,11 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::lineage::{ClusterRecord, is_split};
-use super::topology::{ListEntry, MemberIdentity, MembershipOf, match_members};
+use super::topology::{ListEntry, MemberIdentity, MemberKeys, match_members};
 use super::{Cluster, ClusterId, Member, MemberId, MemberIds};
 use crate::addr::InstanceAddr;
-use crate::advice::{AdvisedCommand, Help, Quorate};
-use crate::checks::ClusterObject;
-use crate::diag::Diagnostic;
-use crate::lost_host::Remains;
-use crate::resource::{DestroyRequest, Planned, Seen, WaitStatus};
 use crate::value::{Text, Value};
-use crate::world::{Ask, FailureKind, Op, Query, Reply, Step};
-
-/// Maps the objects of a resource type to cluster members.
-pub trait Membership: Send + Sync {
-    /// Returns the name of the server executable, such as `etcd`.
-    fn executable(&self) -> &'static str;
-
-    /// Returns an object's member key, or `None` if it is not known yet.
-    fn member_key(&self, attrs: &Value) -> Option<MemberKey>;
-
-    /// Returns the queries that probe a member. They include files and processes, because an
-    /// unresponsive member may still have data.
-    fn look(&self, attrs: &Value) -> Vec<Ask>;
-
-    /// Interprets the replies to [`Membership::look`]. Also returns findings, such as the last log
-    /// lines of a stopped member.
-    fn probe_result(
-        &self,
-        addr: &InstanceAddr,
-        attrs: &Value,
-        replies: &[Reply],
-    ) -> (ProbeResult, Vec<Diagnostic>);
-
-    /// Returns the probe result of a member whose cluster is healthy and as the state records it.
-    /// `cluster` has all its member objects. An [offline plan](crate::offline) uses it in place of
-    /// a probe. By default, no member is assumed to respond.
-    fn expected_probe(&self, member: &ObservedMember, _cluster: &ObservedCluster) -> ProbeResult {
-        if member.existing.is_some() { ProbeResult::Down(None) } else { ProbeResult::NoData }
-    }
-
-    /// Returns true if the object is a real process. One that only stands for files belongs to no
-    /// cluster.
-    fn has_api(&self, _attrs: &Value) -> bool {
-        true
-    }
-
-    /// Returns true if an operation on the member's host changes something that the member needs,
-    /// such as its key or its binary.
-    fn reads(&self, _member: &ObservedMember, _op: &Op) -> bool {
-        false
-    }
-
-    /// Returns true if the object at `addr` filters the members' connections, and a member with the
-    /// planned attributes `attrs` is to run without it.
-    fn drops_filter(&self, _attrs: &Value, _addr: &InstanceAddr) -> bool {
-        false
-    }
-
-    /// Adds checks and a rollback to another object's change that the member
-    /// [`reads`](Membership::reads). `seen` is the refreshed member. `in_flight` is true if an
-    /// earlier run left the change unfinished. `now` is the time of the plan, in Unix seconds. Must
-    /// be a pure function.
-    fn protect(
-        &self,
-        _member: &ObservedMember,
-        _seen: Option<&Seen>,
-        _cluster: &ObservedCluster,
-        _in_flight: bool,
-        _now: i64,
-        planned: Planned,
-    ) -> Planned {
-        planned
-    }
-
-    /// Evaluates a wait that [`Membership::protect`] added. Returns `None` for other steps.
-    fn check_status(&self, _step: &Step, _replies: &[Reply]) -> Option<WaitStatus> {
-        None
-    }
-
-    /// Returns the queries that show what is left of a former member on its lost host.
-    fn look_for_remains(&self, _member: &ClusterObject) -> Vec<Query> {
-        Vec::new()
-    }
-
-    /// Interprets the replies to [`Membership::look_for_remains`].
-    fn remains(&self, _member: &ClusterObject, _replies: &[Reply]) -> Remains {
-        Remains::Unknown
-    }
-
-    /// Returns the steps that stop a former member for good, and set its data aside. They must fail
-    /// if it has gained quorum. Returns no steps if its location is unknown.
-    fn retire(&self, _attrs: &Value) -> Vec<Step> {
-        Vec::new()
-    }
-
-    /// Checks that the steps which destroy a member also remove it from its cluster.
-    ///
-    /// # Errors
-    /// The member would stop, but still count toward the size of the quorum.
-    fn check_leave(&self, _request: &DestroyRequest<'_>) -> Result<(), Diagnostic> {
-        Ok(())
-    }
-
-    /// Returns the command that removes the member with this ID manually, for use in messages.
-    fn remove_command(&self, id: &str) -> AdvisedCommand {
-        Quorate::Etcdctl.with_all(["member", "remove", id])
-    }
-
-    /// Returns advice for a member that runs but rejects requests, as complete sentences.
-    fn rejection_advice(&self) -> Option<Help> {
-        None
-    }
-}
+use crate::world::FailureKind;
 
 /// The name and the URLs that identify a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -323,14 +216,13 @@ impl ObservedCluster {
     /// Derives the condition of a cluster. If it runs, links each object to its listed member.
     pub(super) fn of(
         mut members: BTreeMap<InstanceAddr, ObservedMember>,
-        membership: &MembershipOf<'_>,
+        keys: &dyn MemberKeys,
     ) -> ObservedCluster {
         let mut identified = Vec::new();
         let mut reports = Vec::new();
         for (addr, member) in &mut members {
-            let Some(membership) = membership(addr) else { continue };
             // An object whose name or address is not known yet cannot be matched with a member.
-            let Some(identity) = MemberIdentity::of(member, membership) else { continue };
+            let Some(identity) = MemberIdentity::of(addr, member, keys) else { continue };
             // The cluster does not wait for a member that never started and is being removed.
             let is_removed_without_data =
                 member.configured.is_none() && member.probe == Some(ProbeResult::NoData);
@@ -350,7 +242,7 @@ impl ObservedCluster {
                 let (_, object) = &mut identified[owner];
                 object.listed = Some(listed.clone());
             }
-            mark_dropped_initial_members(cluster, &members, membership);
+            mark_dropped_initial_members(cluster, &members, keys);
         }
         ObservedCluster { members, condition }
     }
@@ -455,14 +347,13 @@ fn without_member_list(reports: &[MemberReport]) -> ClusterCondition {
 fn mark_dropped_initial_members(
     cluster: &mut Cluster,
     objects: &BTreeMap<InstanceAddr, ObservedMember>,
-    membership: &MembershipOf<'_>,
+    keys: &dyn MemberKeys,
 ) {
     let mut existing_urls = BTreeSet::new();
     let mut configured_urls = BTreeSet::new();
     for (addr, object) in objects {
-        let Some(membership) = membership(addr) else { continue };
-        existing_urls.extend(peer_urls(object.existing.as_ref(), membership));
-        configured_urls.extend(peer_urls(object.configured.as_ref(), membership));
+        existing_urls.extend(peer_urls(addr, object.existing.as_ref(), keys));
+        configured_urls.extend(peer_urls(addr, object.configured.as_ref(), keys));
     }
     for member in &mut cluster.members {
         let has_started = !member.client_url.is_empty() || member.has_leader;
@@ -478,8 +369,8 @@ fn mark_dropped_initial_members(
 }
 
 /// Returns the peer URLs of a member and of the peers that it lists, or none if they are unknown.
-fn peer_urls(attrs: Option<&Value>, membership: &dyn Membership) -> Vec<Text> {
-    let Some(key) = attrs.and_then(|attrs| membership.member_key(attrs)) else { return Vec::new() };
+fn peer_urls(addr: &InstanceAddr, attrs: Option<&Value>, keys: &dyn MemberKeys) -> Vec<Text> {
+    let Some(key) = attrs.and_then(|attrs| keys.member_key(addr, attrs)) else { return Vec::new() };
     key.peers.into_values().chain([key.peer_url]).collect()
 }
 

@@ -3,8 +3,7 @@ use std::collections::BTreeMap;
 use super::*;
 use crate::addr::InstanceAddr;
 use crate::value::{Text, Value};
-use crate::world::{Ask, FailureKind, Reply};
-
+use crate::world::FailureKind;
 use MemberChangeKind::{Join, Leave, Restart};
 
 /// Parses `a b- c* d? e! f~`: `-` is down, `~` has no leader, `*` is the leader, `?` is a learner,
@@ -245,32 +244,15 @@ fn derives_cluster_condition_from_probe_results() {
     ));
 }
 
-/// A membership whose objects have two attributes: their own name and the names of all members.
+/// Reads objects that have two attributes: their own name and the names of all members.
 struct Names;
 
-impl Membership for Names {
-    fn executable(&self) -> &'static str {
-        "names"
-    }
-
-    fn member_key(&self, attrs: &Value) -> Option<MemberKey> {
+impl MemberKeys for Names {
+    fn member_key(&self, _: &InstanceAddr, attrs: &Value) -> Option<MemberKey> {
         let name: Text = attrs.attr("name")?.as_str()?.into();
         let all = attrs.attr("all")?.as_str()?.split(' ');
         let peers: BTreeMap<Text, Text> = all.map(|name| (name.into(), name.into())).collect();
         Some(MemberKey { name: name.clone(), peer_url: name, peers })
-    }
-
-    fn look(&self, _: &Value) -> Vec<Ask> {
-        Vec::new()
-    }
-
-    fn probe_result(
-        &self,
-        _: &InstanceAddr,
-        _: &Value,
-        _: &[Reply],
-    ) -> (ProbeResult, Vec<crate::diag::Diagnostic>) {
-        (ProbeResult::NoData, Vec::new())
     }
 }
 
@@ -288,11 +270,10 @@ fn objects_with_a_common_peer_form_one_cluster() {
         )
     };
     let groups = |peers: Vec<(InstanceAddr, ObservedMember)>| {
-        let mut sizes: Vec<usize> =
-            group_into_clusters(&peers.into_iter().collect(), &|_| Some(&Names))
-                .iter()
-                .map(|s| s.members.len())
-                .collect();
+        let mut sizes: Vec<usize> = group_into_clusters(&peers.into_iter().collect(), &Names)
+            .iter()
+            .map(|s| s.members.len())
+            .collect();
         sizes.sort_unstable();
         sizes
     };
@@ -393,7 +374,7 @@ fn removed_object_belongs_to_the_cluster_whose_member_list_has_it() {
         let stays = ObservedMember { existing, configured, probe, ..ObservedMember::default() };
         let members = [("m.x[0]", removed), ("m.x[1]", stays)];
         let members = members.map(|(addr, member)| (addr.parse().unwrap(), member)).into();
-        assert_eq!(group_into_clusters(&members, &|_| Some(&Names)).len(), clusters, "{listed}");
+        assert_eq!(group_into_clusters(&members, &Names).len(), clusters, "{listed}");
     }
 }
 
@@ -417,7 +398,7 @@ fn named_member_is_abandoned_only_if_the_configuration_dropped_it() {
         let configured = attrs(after);
         let probe = Some(ProbeResult::Responding(list.clone()));
         let own = ObservedMember { existing, configured, probe, ..ObservedMember::default() };
-        let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &|_| Some(&Names));
+        let all = group_into_clusters(&[("m.a".parse().unwrap(), own)].into(), &Names);
         let member = all[0].running().unwrap().find("x").unwrap();
         assert_eq!(member.is_abandoned, expected, "{before} to {after}");
     }

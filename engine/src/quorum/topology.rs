@@ -11,7 +11,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ClusterId, Member, MemberId, MemberIds, Membership, ObservedCluster, ObservedMember,
+    ClusterId, Member, MemberId, MemberIds, MemberKey, ObservedCluster, ObservedMember,
     ProbeResult, ViewedMember,
 };
 use crate::addr::{InstanceAddr, ModuleInstance};
@@ -73,9 +73,13 @@ enum Evidence {
 
 impl MemberIdentity {
     /// Returns the identity of an object, or `None` if its name or address is not known yet.
-    pub fn of(member: &ObservedMember, membership: &dyn Membership) -> Option<MemberIdentity> {
-        let existing = member.existing.as_ref().and_then(|attrs| membership.member_key(attrs));
-        let configured = member.configured.as_ref().and_then(|attrs| membership.member_key(attrs));
+    pub fn of(
+        addr: &InstanceAddr,
+        member: &ObservedMember,
+        keys: &dyn MemberKeys,
+    ) -> Option<MemberIdentity> {
+        let existing = member.existing.as_ref().and_then(|attrs| keys.member_key(addr, attrs));
+        let configured = member.configured.as_ref().and_then(|attrs| keys.member_key(addr, attrs));
         // The cluster knows an existing member by its existing name, whatever is configured.
         let naming_key = if member.existing.is_some() { &existing } else { &configured };
         let name = naming_key.as_ref()?.name.clone();
@@ -154,8 +158,11 @@ impl Member {
     }
 }
 
-/// Looks up the [`Membership`] of an object's resource type.
-pub type MembershipOf<'a> = dyn Fn(&InstanceAddr) -> Option<&'a dyn Membership> + 'a;
+/// Reads the names and URLs of member objects, whose attributes only their types understand.
+pub trait MemberKeys {
+    /// Returns an object's key, or `None` if it is not a member or its key is not known yet.
+    fn member_key(&self, addr: &InstanceAddr, attrs: &Value) -> Option<MemberKey>;
+}
 
 /// Groups objects into clusters by their record in the state, and by shared peer URLs. If all
 /// members are replaced at once, the old and the new ones share neither, and are grouped by block.
@@ -164,12 +171,12 @@ pub type MembershipOf<'a> = dyn Fn(&InstanceAddr) -> Option<&'a dyn Membership> 
 /// although they must join the existing one.
 pub fn group_into_clusters(
     members: &BTreeMap<InstanceAddr, ObservedMember>,
-    membership: &MembershipOf<'_>,
+    keys: &dyn MemberKeys,
 ) -> Vec<ObservedCluster> {
     let mut groups: Vec<Group<'_>> = Vec::new();
     for (addr, member) in members {
         // One object can link several groups that had nothing in common so far.
-        let mut merged = Group::of_object(addr, member, membership);
+        let mut merged = Group::of_object(addr, member, keys);
         let mut unrelated = Vec::new();
         for group in groups {
             if group.shares_url_or_id_with(&merged) {
@@ -182,7 +189,7 @@ pub fn group_into_clusters(
         groups.push(merged);
     }
     merge_successors(&mut groups);
-    groups.into_iter().map(|group| group.into_cluster(membership)).collect()
+    groups.into_iter().map(|group| group.into_cluster(keys)).collect()
 }
 
 /// Returns the block of a member without its resource type, which depends on the module's
@@ -230,7 +237,7 @@ impl<'p> Group<'p> {
     fn of_object(
         addr: &'p InstanceAddr,
         member: &'p ObservedMember,
-        membership: &MembershipOf<'_>,
+        keys: &dyn MemberKeys,
     ) -> Group<'p> {
         let mut group = Group { members: vec![(addr, member)], ..Group::default() };
         if let Some(recorded) = &member.id {
@@ -240,9 +247,8 @@ impl<'p> Group<'p> {
         if let Some(record) = &member.cluster_record {
             group.ids.extend(record.ids());
         }
-        let Some(membership) = membership(addr) else { return group };
         for attrs in member.existing.iter().chain(&member.configured) {
-            let Some(key) = membership.member_key(attrs) else { continue };
+            let Some(key) = keys.member_key(addr, attrs) else { continue };
             group.names.insert(key.name);
             group.urls.insert(key.peer_url);
             for (peer_name, peer_url) in key.peers {
@@ -253,9 +259,9 @@ impl<'p> Group<'p> {
         group
     }
 
-    fn into_cluster(self, membership: &MembershipOf<'_>) -> ObservedCluster {
+    fn into_cluster(self, keys: &dyn MemberKeys) -> ObservedCluster {
         let members = self.members.into_iter().map(|(addr, member)| (addr.clone(), member.clone()));
-        ObservedCluster::of(members.collect(), membership)
+        ObservedCluster::of(members.collect(), keys)
     }
 
     fn shares_url_or_id_with(&self, other: &Self) -> bool {

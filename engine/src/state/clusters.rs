@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::{State, Stored};
 use crate::addr::InstanceAddr;
+use crate::provider::Registry;
 use crate::quorum::lineage::{ClusterRecord, Standing};
 use crate::quorum::{ClusterId, MemberIds, ObservedMember};
-use crate::resource::Registry;
 use crate::value::Value;
 
 impl Stored {

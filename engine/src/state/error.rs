@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use super::QuorateVersion;
 use super::file_format::VERSION;
-use crate::holder::Holder;
+use crate::world::holder::Holder;
 
 /// An error while reading, locking or writing a state.
 #[derive(Debug, thiserror::Error)]

@@ -15,15 +15,14 @@ use serde::{Deserialize, Serialize};
 use super::atomic_file::Files;
 use super::disk::DiskFile;
 use super::file_format::VERSION;
-use super::{
-    IssuedCertificate, KnownBackup, LostHost, Machine, RemovedCa, RunRecord, StepProgress, Stored,
-    StoredOutput,
-};
+use super::{KnownBackup, LostHost, RunRecord, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
+use crate::provider::{IssuedCertificate, RemovedCa};
 use crate::quorum::ClusterId;
 use crate::quorum::lineage::ClusterRecord;
 use crate::value::Text;
+use crate::world::Machine;
 
 /// A journal entry.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! The objects in the record are addressed with the prefix `lost_host["10.0.0.8"]`, so their
 //! successors can have the original addresses, and the journal entries that change them are the
-//! ordinary ones. [`crate::lost_host`] decides what happens if the machine returns.
+//! ordinary ones. [`crate::state::lost_objects`] decides what happens if the machine returns.
 //!
 //! The record has all objects of the host. Remembering only the member would leave keys, firewall
 //! rules and timers that nothing owns.

@@ -22,11 +22,13 @@ mod known_backups;
 mod load;
 mod locked;
 mod lost_hosts;
+pub mod lost_objects;
 mod machines;
 mod quorate_version;
 mod recipients;
 mod record;
 mod recovery;
+pub mod refactor;
 mod removed_cas;
 mod replay;
 mod reseal;
@@ -38,10 +40,20 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use crate::holder::Holder;
+use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::digest::sha256_hex;
+use crate::provider::host_checks::ClusterObject;
+use crate::provider::schema::Schema;
+use crate::provider::sensitive::is_derived;
+use crate::provider::{IssuedCertificate, Registry, RemovedCa, Seen as Observation};
+use crate::quorum::lineage::ClusterRecord;
+use crate::quorum::{ClusterId, MemberId};
+use crate::value::{Text, Value};
+use crate::world::{Host, Machine};
+
+pub use crate::world::holder::Holder;
 pub use atomic_file::Files;
 pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
-pub use certificates::{IssuedCertificate, Issuer};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
@@ -52,26 +64,14 @@ pub use known_backups::{KnownBackup, MAX_KNOWN_BACKUPS};
 pub use load::{peek, stored_text};
 pub use locked::{LockRequest, LockedState, Overwrite, Resumed};
 pub use lost_hosts::LostHost;
+pub use machines::known;
 pub(crate) use machines::reconnected;
-pub use machines::{Machine, known};
 pub use quorate_version::QuorateVersion;
 pub use recipients::{RecipientChange, Recipients};
 pub use record::{Open, OpenError, Record, RecordError};
-pub use removed_cas::RemovedCa;
 pub use reseal::{Reseal, Resealed, reseal, sealed_attributes, sealed_texts};
 pub use signing::Signing;
 pub use store::FileStore;
-
-use crate::addr::{ConfigAddr, InstanceAddr};
-use crate::checks::ClusterObject;
-use crate::digest::sha256_hex;
-use crate::quorum::lineage::ClusterRecord;
-use crate::quorum::{ClusterId, MemberId};
-use crate::resource::{Registry, Seen as Observation};
-use crate::schema::Schema;
-use crate::sensitive::is_derived;
-use crate::value::{Text, Value};
-use crate::world::Host;
 
 /// The objects that Quorate manages, with outputs and records of unfinished work.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -343,7 +343,7 @@ impl State {
         for (addr, stored) in &self.objects {
             let Some(resource) = registry.find_resource(&addr.block.kind) else { continue };
             let belongs_to_cluster =
-                resource.membership().is_some() || resource.waits_for_members();
+                resource.membership().is_some() || resource.whole_cluster().is_some();
             if !belongs_to_cluster {
                 continue;
             }
@@ -360,10 +360,17 @@ impl State {
         objects
     }
 
+    /// Returns the objects that have one of these resource types, without secrets.
+    pub fn objects_of(&self, kinds: &[&str], registry: &Registry) -> Vec<(InstanceAddr, Value)> {
+        let objects = self.objects.iter().filter(|(addr, _)| kinds.contains(&&*addr.block.kind));
+        objects
+            .filter_map(|(addr, stored)| Some((addr.clone(), stored.value(addr, registry)?)))
+            .collect()
+    }
+
     /// Returns the attributes of the objects of one resource type, without secrets.
     pub fn values_of(&self, kind: &str, registry: &Registry) -> Vec<Value> {
-        let objects = self.objects.iter().filter(|(addr, _)| *addr.block.kind == *kind);
-        objects.filter_map(|(addr, stored)| stored.value(addr, registry)).collect()
+        self.objects_of(&[kind], registry).into_iter().map(|(_, object)| object).collect()
     }
 
     /// Returns the checkpoint from which an unfinished maintenance command resumes.

@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 
 use super::encode;
 use crate::diag::Diagnostic;
-use crate::resource::Env;
+use crate::provider::Env;
 use crate::value::{Text, Type, Value};
 
 /// The PBKDF2-HMAC-SHA-256 iteration count for the digest of a secret. It slows down brute-forcing

@@ -3,36 +3,9 @@
 //! The last step of a CA rotation locks out every client that was overlooked. With the certificate,
 //! reverting that step lets them back in. The key is not kept: the CA can never sign again.
 
-use serde::{Deserialize, Serialize};
-
 use super::State;
 use crate::addr::InstanceAddr;
-
-/// A CA that is no longer in the configuration.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RemovedCa {
-    /// The address that it had. Only an object that is created there can bring it back.
-    pub address: InstanceAddr,
-    /// Its name in the configuration.
-    pub name: String,
-    /// The SHA-256 of its certificate, in lower-case hex.
-    pub fingerprint: String,
-    /// Its certificate, or `None` once it is forgotten. The record then stays, so that a revert
-    /// cannot trust a compromised CA again even if the configuration supplies the certificate.
-    pub certificate_pem: Option<String>,
-}
-
-impl RemovedCa {
-    /// Returns true if the operator has ruled out trusting this CA again.
-    pub fn is_forgotten(&self) -> bool {
-        self.certificate_pem.is_none()
-    }
-
-    /// Returns true if `addr` is another CA of the same cluster.
-    fn is_sibling_of(&self, addr: &InstanceAddr) -> bool {
-        self.address.module == addr.module && self.address.block.kind == addr.block.kind
-    }
-}
+use crate::provider::RemovedCa;
 
 impl State {
     /// Returns the CAs that were removed from an address.

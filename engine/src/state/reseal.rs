@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use super::{Record, State, armor};
 use crate::addr::InstanceAddr;
 use crate::diag::Diagnostic;
-use crate::resource::Registry;
+use crate::provider::Registry;
 
 /// Decrypts an armored age ciphertext and encrypts it again.
 pub type Reseal<'a> = dyn FnMut(&str) -> Result<String, Box<Diagnostic>> + 'a;

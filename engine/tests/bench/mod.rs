@@ -9,25 +9,26 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
-use quorate_engine::builtin;
 use quorate_engine::config::{MemoryFiles, load};
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::{Events, IgnoreEvents};
 use quorate_engine::observe::ObserveContext;
-use quorate_engine::plan::{Action, Goal, Plan, PlanOptions, schedule};
+use quorate_engine::plan::{Action, Plan, schedule};
 use quorate_engine::prepare::prepare;
+use quorate_engine::provider::schema::{Attr, Schema};
+use quorate_engine::provider::{
+    DestroyRequest, Env, IssuedCertificate, Membership, PlanRequest, Planned, Refusal, Registry,
+    Resource, Seen, WaitStatus, terraform_data,
+};
 use quorate_engine::quorum::{
-    MemberChange, MemberChangeKind, MemberKey, MemberView, Membership, ProbeResult, ViewedMember,
+    MemberChange, MemberChangeKind, MemberKey, MemberView, ProbeResult, ViewedMember,
 };
-use quorate_engine::resource::{
-    DestroyRequest, Env, PlanRequest, Planned, Refusal, Registry, Resource, Seen, WaitStatus,
-};
-use quorate_engine::schema::{Attr, Schema};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::faulty_disk::FaultyDisk;
-use quorate_engine::state::{FileStore, Holder, IssuedCertificate, LockedState, StoreError};
+use quorate_engine::state::{FileStore, Holder, LockedState, StoreError};
 use quorate_engine::value::{Text, Type, Value};
 use quorate_engine::world::{
     Act, Ask, Content, Expect, FailureEffect, FileReply, Host, Look, Op, Query, Reply, Step,
@@ -398,7 +399,7 @@ impl Bench {
         let config = load(".", &files, &BTreeMap::new(), &mut sources, &mut diagnostics);
         let config = config.map_err(|_| text(&diagnostics))?;
         let mut registry = Registry::default();
-        builtin::register(&mut registry);
+        terraform_data::register(&mut registry);
         registry.resource(Arc::new(toy()));
         Ok(Inputs {
             config: Arc::new(config),

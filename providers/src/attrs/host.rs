@@ -3,7 +3,7 @@
 use std::ops::Deref;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::Host;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};

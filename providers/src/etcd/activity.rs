@@ -3,7 +3,7 @@
 //! A running member always uses some CPU time, writes to its log and applies the entries of a busy
 //! cluster. None of that brings it closer to serving, so each measure counts only in its phase.
 
-use quorate_engine::activity::{Activity, Amount};
+use quorate_engine::world::activity::{Activity, Amount};
 use quorate_engine::world::{Ask, Host, Query, Reply};
 
 use crate::etcd_api::view::metric;

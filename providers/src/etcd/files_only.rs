@@ -4,8 +4,8 @@
 //! member planner would show plans that no real host gets, and put a condition into every rule.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Op, Step};
 

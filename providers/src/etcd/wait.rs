@@ -10,12 +10,12 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_engine::apply::Conditions;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::quorum::lineage::is_split;
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, ClusterId, MemberChange, MemberChangeKind, MemberId, MemberIdentity,
     MemberReport, MemberView, ProbeResult, UnsafeChange,
 };
-use quorate_engine::resource::WaitStatus;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, RequestFailure, Step};
 use serde::{Deserialize, Serialize};

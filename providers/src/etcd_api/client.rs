@@ -3,9 +3,8 @@
 use std::time::{Duration, Instant};
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
-use quorate_engine::observe::join_all;
-use quorate_engine::timeout::scaled;
-use quorate_engine::world::{Reply, WorldError};
+use quorate_engine::world::timeout::scaled;
+use quorate_engine::world::{Reply, WorldError, join_all};
 use serde::Deserialize;
 use serde_json::Value as Json;
 

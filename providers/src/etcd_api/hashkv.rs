@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::ErrorKind;
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
-use quorate_engine::world::{Reply, WorldError};
+use quorate_engine::world::{Reply, WorldError, join_all};
 
 use super::{Call, DataHash, Rejection, requests};
 use crate::transport::error;

@@ -3,9 +3,9 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorate_engine::timeout::{HELP, scaled};
 use quorate_engine::value::Value;
 use quorate_engine::world::WorldError;
+use quorate_engine::world::timeout::{HELP, scaled};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 

@@ -13,17 +13,15 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::LazyLock;
 
-use quorate_engine::clock_skew::minutes_ahead;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::offline::ExpectedHost;
-use quorate_engine::resource::{DataSource, Refusal};
-use quorate_engine::schema::{Attr, Schema};
+use quorate_engine::observed::clock_skew::minutes_ahead;
+use quorate_engine::provider::schema::{Attr, Schema};
+use quorate_engine::provider::{DataSource, ExpectedHost, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Query, Reply};
 
 use super::facts::Facts;
-use super::recorded_facts;
-use super::steps;
+use super::{recorded_facts, steps};
 use crate::attrs;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::transport::connection::{Connection, Transport, is_ssh_word};

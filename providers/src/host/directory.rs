@@ -11,8 +11,8 @@
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 

@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, NextStep, Obstacle};
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{PlanRequest, Refusal};
-use quorate_engine::schema::Attr;
+use quorate_engine::provider::schema::Attr;
+use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{
     Ask, Content, Expect, FileReply, Host, Op, Query, Reply, Step, WantContent,
@@ -24,10 +24,11 @@ use quorate_engine::world::{
 
 use super::facts::{Facts, PreflightFacts};
 use super::place::{self, Parents, Place};
-pub(crate) use super::place::{is_moved, remove_created_dirs};
 use super::steps;
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes, record};
+
+pub(crate) use super::place::{is_moved, remove_created_dirs};
 
 /// The default owner and group.
 pub(crate) const ROOT: &str = "root:root";

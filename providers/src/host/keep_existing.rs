@@ -5,7 +5,7 @@
 //! converted together, and not one kind of file at a time, because operators want to see one member
 //! running before the next one changes.
 
-use quorate_engine::resource::{PlanRequest, Planned};
+use quorate_engine::provider::{PlanRequest, Planned};
 use quorate_engine::value::Value;
 
 use super::files;

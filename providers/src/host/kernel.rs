@@ -17,10 +17,10 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Query, Reply, Step, WantContent};
 

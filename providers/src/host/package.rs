@@ -20,10 +20,10 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 
@@ -31,8 +31,8 @@ use super::keep_existing::KeepExistingConfig;
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
-use crate::lint::Finding;
-use crate::{attrs, import_id, lint};
+use crate::lint::{self, Finding};
+use crate::{attrs, import_id};
 
 /// The versions that apt offers. Only an observed object that is not in the state has this entry.
 const AVAILABLE: &str = "available";

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::schema::{Attr, Role};
+use quorate_engine::provider::schema::{Attr, Role};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Account, Host, Op, Reply, Step};
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
 use super::data::Inputs;

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::offline::ExpectedHost;
-use quorate_engine::state::Machine;
+use quorate_engine::provider::ExpectedHost;
 use quorate_engine::value::Value;
-use quorate_engine::world::Host;
+use quorate_engine::world::{Host, Machine};
 use serde_json::Value as Json;
 
 use super::facts::Facts;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::Method;
 use quorate_engine::advice::{Quorate, Scope, help};
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, WorldError};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};

@@ -5,9 +5,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::observe::join_all;
-use quorate_engine::timeout::scaled;
-use quorate_engine::world::{Content, Host, Look, Query, Reply, Step, WantContent, WorldError};
+use quorate_engine::world::timeout::scaled;
+use quorate_engine::world::{
+    Content, Host, Look, Query, Reply, Step, WantContent, WorldError, join_all,
+};
 
 use super::node::{self, MANIFEST, STOPPED};
 use crate::host::files;

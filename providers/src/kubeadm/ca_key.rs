@@ -7,18 +7,18 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_engine::resource::{Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal};
+use quorate_engine::provider::{Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, WantContent};
 
 use super::external_etcd::UsedEtcd;
+use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::host::files::{self, WantedFile};
 use crate::host::steps;
-use crate::pki::Ca;
+use crate::pki::{self, Ca};
 use crate::tls::{Certificate, PrivateKey};
 use crate::transport::path::parent;
-use crate::{attrs, pki};
 
 record! {
     /// The parts of a `pki_ca` that hold its key pair.

@@ -19,15 +19,14 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
     WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Reply, Step};
 
-pub(super) use self::plan::{blocked, check_kubeadm};
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::external_etcd::ControlPlane;
@@ -38,6 +37,8 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::{attrs, import_id};
+
+pub(super) use self::plan::{blocked, check_kubeadm};
 
 /// The name of the resource type.
 pub const KIND: &str = "kubeadm_cluster";
@@ -82,7 +83,7 @@ attributes! {
         /// The path of the file in which it gets them.
         computed encryption_file: Option<String> [bookkeeping()],
         /// The current and all earlier keys, and the settings, encrypted with age.
-        computed sealed_keys: Option<String> [sealed()],
+        computed sealed_keys: Option<String> [sealed().irreplaceable("the Kubernetes keys")],
         /// The digests of the current keys and settings.
         computed summary: Option<Summary> [bookkeeping()],
     }
@@ -181,11 +182,6 @@ impl Resource for KubeadmCluster {
     fn check_replace(&self, _prior: &Value) -> Result<Vec<Diagnostic>, Refusal> {
         let detail = "This would discard the earlier keys, which older snapshots need.";
         Err(Diagnostic::error("Cannot replace the keys of the control plane", detail).into())
-    }
-
-    /// The nodes have at most the current keys. Older snapshots need the earlier ones.
-    fn irreplaceable_keys(&self, object: &Value) -> Option<&'static str> {
-        Captured::of(object).sealed_keys().map(|_| "the Kubernetes keys")
     }
 
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {

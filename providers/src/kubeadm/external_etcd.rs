@@ -22,11 +22,11 @@ use std::sync::LazyLock;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
     WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, Step, WantContent};
 

@@ -9,11 +9,11 @@
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
     WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
@@ -355,7 +355,7 @@ fn unknown_node(host: &Host) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    use quorate_engine::schema::Role;
+    use quorate_engine::provider::schema::Role;
     use quorate_engine::world::{Query, WantContent};
 
     use super::*;

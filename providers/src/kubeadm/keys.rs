@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::WaitStatus;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
 use zeroize::Zeroizing;
 

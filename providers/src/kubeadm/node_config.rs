@@ -19,21 +19,22 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
 
 use self::drift::Drift;
 use self::reading::Reading;
-pub(super) use self::reading::ReadingRequest;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::{attrs, import_id, rules};
+
+pub(super) use self::reading::ReadingRequest;
 
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
 /// plan whatever is not a renewal.

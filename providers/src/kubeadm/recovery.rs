@@ -5,15 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::api_client;
-pub(crate) use super::cluster::is_managed;
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
 use super::declared::Declared;
 use super::keys::encryption_destination;
@@ -23,6 +21,8 @@ use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::yaml;
 use crate::tls::bundle;
+
+pub(crate) use super::cluster::is_managed;
 
 /// A control plane, with what its reachable nodes have.
 pub(crate) struct ObservedControlPlane {

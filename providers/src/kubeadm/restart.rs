@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::resource::WaitStatus;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
 use super::api_client::{readiness, readiness_of};

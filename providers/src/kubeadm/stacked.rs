@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{PlanRequest, Planned};
+use quorate_engine::provider::{PlanRequest, Planned};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Reply};
 use serde::{Deserialize, Serialize};

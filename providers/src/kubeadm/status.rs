@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::addr::{InstanceAddr, ModuleInstance};
-use quorate_engine::checks::ControlPlaneCondition;
-use quorate_engine::observe::join_all;
-use quorate_engine::resource::Registry;
+use quorate_engine::provider::Registry;
+use quorate_engine::provider::host_checks::{ControlPlaneCondition, StoredObjects};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
 
 use super::certificates::{self, NodeCertificate};
 use super::cluster::ControlPlaneAttrs;
@@ -74,14 +73,14 @@ pub enum Readiness {
 impl Kubernetes {
     /// Returns the clusters in the state, without directory hosts. No node has been queried yet.
     pub fn all(state: &State, registry: &Registry) -> Vec<Kubernetes> {
+        Kubernetes::among(&|kinds| state.objects_of(kinds, registry))
+    }
+
+    /// Like [`Kubernetes::all`], for a caller that has only the objects of the state.
+    pub fn among(stored: &StoredObjects<'_>) -> Vec<Kubernetes> {
+        let objects = stored(&["kubeadm_cluster", "kubeadm_external_etcd", "kubeadm_join"]);
         let mut by_module: BTreeMap<&ModuleInstance, Kubernetes> = BTreeMap::new();
-        for (addr, stored) in &state.objects {
-            if !["kubeadm_cluster", "kubeadm_external_etcd", "kubeadm_join"]
-                .contains(&&*addr.block.kind)
-            {
-                continue;
-            }
-            let Some(object) = stored.value(addr, registry) else { continue };
+        for (addr, object) in &objects {
             let cluster = by_module.entry(&addr.module).or_insert_with(|| Kubernetes {
                 addr: addr.clone(),
                 is_managed: false,
@@ -89,7 +88,7 @@ impl Kubernetes {
                 endpoints: Vec::new(),
                 nodes: Vec::new(),
             });
-            cluster.add(&object);
+            cluster.add(object);
         }
         let mut clusters: Vec<Kubernetes> = by_module.into_values().collect();
         clusters.retain(|cluster| !cluster.nodes.is_empty());

@@ -4,7 +4,7 @@
 pub(crate) mod quotes;
 
 use quorate_engine::advice::{Quorate, help};
-use quorate_engine::resource::WaitStatus;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Query, Reply, Step};
 
 use crate::advice::Advice;

@@ -2,7 +2,7 @@
 //! state, then built-in defaults.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Refusal};
+use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
 use crate::attrs;

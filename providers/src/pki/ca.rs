@@ -27,11 +27,11 @@ use std::sync::LazyLock;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{
-    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, RemovedCa,
+    Resource, Seen,
 };
-use quorate_engine::schema::Schema;
-use quorate_engine::state::RemovedCa;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Op, Reply, Step};
 use time::OffsetDateTime;

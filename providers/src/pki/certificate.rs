@@ -21,11 +21,11 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{
-    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Env, IssuedCertificate, PlanRequest, Planned, RealizeRequest, Realized,
+    Refusal, Resource, Seen,
 };
-use quorate_engine::schema::Schema;
-use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Content, FileReply, Host, Op, Reply, Step};
 use zeroize::Zeroizing;
@@ -41,10 +41,9 @@ use super::{
 use crate::attrs::typed::Names;
 use crate::host::files::{self, WantedFile, plan_files};
 use crate::host::keep_existing::{self, KeepExistingConfig};
-use crate::tls::bundle;
 use crate::tls::{
     Authority, Certificate, CertificateInfo, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey,
-    Profile, Subject, Template, random_serial,
+    Profile, Subject, Template, bundle, random_serial,
 };
 use crate::{attrs, import_id};
 

@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
 

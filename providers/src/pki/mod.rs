@@ -29,16 +29,17 @@ pub(crate) use renewal_window::RenewalWindow;
 pub use signer::{CommandFailure, FailureCause, SignCommand, Signers};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::{Type, Value};
 use time::OffsetDateTime;
 
-pub(crate) use self::ca::Ca;
 use self::profile::Identity;
 use crate::attrs;
 use crate::attrs::typed::attributes;
 use crate::tls::{self, AuthorityError, Certificate, CertificateInfo, KeyAlgorithm, constraints};
 use crate::transport::error::chain;
+
+pub(crate) use self::ca::Ca;
 
 /// The mode of a certificate file, as in kubeadm.
 const CERT_MODE: u32 = 0o644;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
 use crate::attrs;

@@ -1,7 +1,7 @@
 //! Describes a certificate for the state's record of all certificates.
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::state::{IssuedCertificate, Issuer};
+use quorate_engine::provider::{IssuedCertificate, Issuer};
 use quorate_engine::value::Value;
 
 use super::profile::{Made, Signed};

@@ -4,8 +4,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Change, PlannedObject};
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
-use quorate_engine::state::RemovedCa;
+use quorate_engine::provider::{PlanRequest, Planned, Refusal, RemovedCa};
 use quorate_engine::value::Value;
 
 use super::{Ca, Description};

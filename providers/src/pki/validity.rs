@@ -1,8 +1,8 @@
 //! Certificate lifetimes and renewal windows.
 
-use quorate_engine::clock_skew::describe_offset;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::observed::clock_skew::describe_offset;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use time::format_description::well_known::Rfc3339;

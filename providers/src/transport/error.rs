@@ -4,10 +4,10 @@ use std::error::Error;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
-use quorate_engine::timeout;
-use quorate_engine::world::{FailureEffect, Op, WorldError};
+use quorate_engine::world::{FailureEffect, Op, WorldError, timeout};
 
 use super::script::Answer;
+
 pub(crate) use super::script::last_lines;
 
 /// The advice for a connection or a login that timed out.

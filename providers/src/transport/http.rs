@@ -10,7 +10,7 @@ use hyper::Method;
 use hyper::body::Bytes;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{FailureKind, Reply, RequestFailure};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;

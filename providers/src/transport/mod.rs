@@ -31,9 +31,10 @@ use std::process::{Child, ChildStdout, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_engine::observe::join_all;
 use quorate_engine::state::Holder;
-use quorate_engine::world::{Act, Host, Look, Op, Query, Reply, StepResults, Tracker, WorldError};
+use quorate_engine::world::{
+    Act, Host, Look, Op, Query, Reply, StepResults, Tracker, WorldError, join_all,
+};
 
 use self::batching::HostBatcher;
 use self::binary_cache::BinaryCache;

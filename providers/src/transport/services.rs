@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use hyper::Method;
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Host, Op, Query, Reply, WantContent, WorldError};
 use rustls::ClientConfig;
 use serde_json::Value as Json;

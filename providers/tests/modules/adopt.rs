@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::plan::PlanOptions;
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::state::{Entry, Stored};
 use quorate_providers::transport::Hosts;
 use serde_json::Value as Json;
@@ -110,7 +110,7 @@ async fn every_type_imports_existing_objects() {
     forget(&bench, cluster);
     let wrong = imports(&before, cluster).replace("id = \"", "id = \"d");
     let (_, outcome) = bench
-        .try_run(&format!("{}\n{wrong}", hcl(1)), quorate_engine::plan::Goal::Converge, true)
+        .try_run(&format!("{}\n{wrong}", hcl(1)), quorate_engine::scope::Goal::Converge, true)
         .await;
     let failed = outcome.unwrap().failed;
     assert!(failed[0].1.detail.contains("the members belong to cluster "), "{failed:?}");
@@ -202,7 +202,7 @@ async fn members_keep_existing_config() {
     assert_eq!(bench.plan(&older).await.changes, [""; 0]);
     assert_eq!(bench.apply(&first).await.changes, [""; 0]);
     assert_eq!(simulation.started(), started);
-    let (destroyed, _) = bench.run("", quorate_engine::plan::Goal::Destroy, false).await;
+    let (destroyed, _) = bench.run("", quorate_engine::scope::Goal::Destroy, false).await;
     assert!(
         destroyed.warnings.contains("This plan destroys an adopted cluster"),
         "{}",

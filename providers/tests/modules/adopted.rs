@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_engine::advice::Help;
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::world::{Host, Requirement};
 use quorate_providers::advice::REPAIR_GUIDE;
 use quorate_providers::etcd::adopt::{RunningCluster, discover};

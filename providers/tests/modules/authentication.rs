@@ -2,7 +2,7 @@
 //! requests to users without the role root.
 
 use quorate_engine::diag::{Diagnostic, Severity};
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::etcd::restore::Request;
 
 use crate::Planned;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::diag::Fault;
-use quorate_engine::plan::{Extent, PlanOptions};
+use quorate_engine::scope::{Extent, PlanOptions};
 use quorate_engine::world::{
     EndedRun, Ending, Firewall, Host, Look, Query, Reply, RunningProcess, Runs, Stall, WorldError,
 };

@@ -1,6 +1,6 @@
 //! Tests network layouts together with PKI layouts, authentication and scheduled snapshots.
 
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 use quorate_providers::etcd::adopt::discover;
 use quorate_providers::tls::Certificate;
 use quorate_providers::transport::Hosts;

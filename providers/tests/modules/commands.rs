@@ -12,9 +12,10 @@ use quorate_engine::event::IgnoreEvents;
 use quorate_engine::observe::{ObserveContext, refresh_remarks};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents};
-use quorate_engine::plan::{Goal, PlanOptions, Planning, Schedule, make, schedule};
+use quorate_engine::plan::{Planning, Schedule, make, schedule};
 use quorate_engine::prepare::prepare;
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::LockedState;
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::API_SERVER;

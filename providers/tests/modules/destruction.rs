@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::{Fake, HostFault};
 
 use crate::members::{ALL, NAMES, assert_converges, hcl, running};

@@ -1,6 +1,6 @@
 //! Members on directory hosts only get files, and never take the place of real ones.
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::transport::Hosts;
 
 use crate::Bench;

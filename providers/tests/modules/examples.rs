@@ -59,7 +59,7 @@ async fn every_module_applies_converges_and_destroys() {
             .replace("\"hosts/", &format!("\"{}/", hosts.display()));
         bench.apply(&hcl).await;
         assert_eq!(bench.plan(&hcl).await.changes, [""; 0], "{name}");
-        bench.run(&hcl, quorate_engine::plan::Goal::Destroy, true).await;
+        bench.run(&hcl, quorate_engine::scope::Goal::Destroy, true).await;
         let left = crate::paths_below(&hosts);
         assert!(left.iter().all(|path| hosts.join(path).is_dir()), "{name}: {left:?}");
     }

@@ -1,11 +1,12 @@
 //! Tests migrating the stacked etcd of a kubeadm cluster to external etcd hosts.
 
+use std::sync::Arc;
+
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::plan::{Extent, PlanOptions};
+use quorate_engine::scope::{Extent, PlanOptions};
 use quorate_providers::etcd::simulation::Simulation;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fake, FakeFile, HostFault};
-use std::sync::Arc;
 
 use crate::Bench;
 use crate::cluster::{healthy_host, simulated};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd::simulation::Simulation;

@@ -1,6 +1,6 @@
 //! Tests that the built-in modules reject inputs that would have no effect or would inject text.
 
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 
 use crate::Bench;
 

@@ -1,6 +1,6 @@
 //! Tests that Quorate and kubeadm do not undo each other's work.
 
-use quorate_engine::plan::{Extent, PlanOptions};
+use quorate_engine::scope::{Extent, PlanOptions};
 use quorate_providers::transport::fake::Fake;
 
 use crate::cluster::facts;

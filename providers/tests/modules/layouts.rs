@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 use quorate_providers::etcd::adopt::{RunningCluster, discover};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 use quorate_engine::state::State;
 use quorate_providers::registry::registry;
 use quorate_providers::transport::fake::{Fake, HostFault};

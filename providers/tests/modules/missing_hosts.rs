@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_engine::apply::Outcome;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::value::Type;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::restore::{ClusterToRestore, Request};
@@ -18,6 +18,7 @@ use crate::cluster::{facts, healthy_host, simulated};
 use crate::fixture::Fixture;
 use crate::restore_command::Session;
 use crate::{Bench, Planned, text};
+use Expected::{Converges, HeldBack, Refused};
 
 /// The members, the control plane nodes and the worker of the initial configuration.
 const HOSTS: [&str; 6] = ["e0", "e1", "e2", "cp0", "cp1", "w0"];
@@ -258,7 +259,6 @@ enum Expected {
     /// The whole plan is refused with this error.
     Refused(&'static str),
 }
-use Expected::{Converges, HeldBack, Refused};
 
 /// Applies `config` to the running hosts, with each of the hosts off in turn.
 async fn change(config: Config, cases: impl IntoIterator<Item = (&'static str, Expected)>) {

@@ -1,6 +1,6 @@
 //! Tests a file that moves to another host or path.
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::{Fakes, HostFault};
 

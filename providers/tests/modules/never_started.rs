@@ -1,7 +1,7 @@
 //! Tests a manually added member that is not in the configuration and never started. It is removed
 //! before any change that reduces availability.
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 
 use crate::members::{ALL, NAMES, assert_converges, hcl, running};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::world::{Content, Op};
 use quorate_providers::etcd::simulation::Simulation;
 use quorate_providers::transport::Hosts;

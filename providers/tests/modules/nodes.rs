@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Query, Requirement, WantContent};
 use quorate_providers::etcd::health::checks::Severity;

@@ -1,8 +1,9 @@
 //! Tests that commands which only observe leave a saved plan valid.
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::provider::IssuedCertificate;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::state::{
-    Entry, IssuedCertificate, KnownBackup, MAX_KNOWN_BACKUPS, Overwrite, RestoreProof, RunRecord,
+    Entry, KnownBackup, MAX_KNOWN_BACKUPS, Overwrite, RestoreProof, RunRecord,
 };
 use quorate_engine::value::Value;
 use quorate_providers::etcd::backup::verify;

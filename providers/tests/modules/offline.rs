@@ -6,9 +6,9 @@ use std::sync::Arc;
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::{Diagnostics, Fault, Severity};
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::offline::{self, OfflinePlan};
-use quorate_engine::plan::{Plan, PlanOptions};
-use quorate_engine::prepare::prepare;
+use quorate_engine::plan::{OfflinePlan, Plan};
+use quorate_engine::prepare::{offline, prepare};
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::value::{Type, Value};
 use quorate_providers::transport::fake::Fake;
 

@@ -6,9 +6,10 @@ use std::sync::Mutex;
 use quorate_engine::config_graph::build;
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::observe::ObserveContext;
-use quorate_engine::plan::{Extent, Plan, PlanOptions};
+use quorate_engine::plan::Plan;
 use quorate_engine::prepare::prepare;
 use quorate_engine::quorum::ClusterCondition::Running;
+use quorate_engine::scope::{Extent, PlanOptions};
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
 
 use crate::members::{ALL, NAMES, hcl, running, running_services, with_systemd};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use quorate_engine::apply::Outcome;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
-use quorate_engine::resource::Env;
+use quorate_engine::provider::Env;
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::world::Op;
 use quorate_providers::etcd::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::simulation::{API_SERVER, Simulation};

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::path::Path;
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{DataSource, Refusal};
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 use quorate_providers::etcd::release::EtcdReleaseData;

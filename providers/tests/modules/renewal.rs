@@ -1,6 +1,6 @@
 //! Tests that a certificate is reported as expiring only if `apply -renew-only` renews it.
 
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 
 use crate::fixture::Fixture;
 use crate::members::{ALL, NAMES, hcl, running};

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use quorate_engine::addr::DeposedKey;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
 use quorate_engine::state::{Overwrite, Resealed, State, render, reseal};
 use quorate_providers::seal::{Sealer, Unsealer, generate_identity};
 use serde_json::Value as Json;

@@ -1,7 +1,7 @@
 //! Tests that no plan stops a member that could not start again, and that a change of the kubelet
 //! which restarts the members is a rollout.
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Op, Requirement, StartRequirement};
 use quorate_providers::transport::fake::Fake;

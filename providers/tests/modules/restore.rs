@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_providers::etcd::backup::snapshot_file::Snapshot;
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::registry::registry;

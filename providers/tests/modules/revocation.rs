@@ -1,6 +1,6 @@
 //! No certificate is revoked while a member or an API server presents it.
 
-use quorate_engine::plan::{Extent, PlanOptions};
+use quorate_engine::scope::{Extent, PlanOptions};
 
 use crate::fixture::Fixture;
 use crate::members::{ALL, NAMES, hcl, running, running_services, with_systemd};

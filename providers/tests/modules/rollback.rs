@@ -1,7 +1,7 @@
 //! Tests that nothing is removed until a rollback is possible, and that a member whose new process
 //! fails is rolled back to its previous files.
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_providers::transport::fake::{Fake, HostFault};
 
 use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};

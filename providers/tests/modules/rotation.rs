@@ -1,6 +1,6 @@
 //! Tests CA rotation, which takes three plans, none of which can be skipped.
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::HostFault;
 

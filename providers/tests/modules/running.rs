@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::Goal;
+use quorate_engine::scope::Goal;
 use quorate_engine::world::Op;
 use quorate_providers::transport::Hosts;
 use quorate_providers::transport::fake::Fake;

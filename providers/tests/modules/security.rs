@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_providers::etcd::adopt::discover;
 use quorate_providers::etcd::simulation::SwappedField;
 use quorate_providers::transport::Hosts;

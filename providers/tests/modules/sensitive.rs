@@ -1,7 +1,7 @@
 //! Tests running members whose settings contain a sensitive value. The secrets contain a slash, so
 //! the engine refuses the plan if any step or query includes them.
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 
 use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
 

@@ -4,7 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_engine::plan::{Extent, PlanOptions};
+use quorate_engine::scope::{Extent, PlanOptions};
 
 use crate::Bench;
 

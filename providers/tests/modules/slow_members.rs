@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::simulation::{Simulation, Transfer};
 use tokio::time::{Instant, timeout};

@@ -6,8 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::plan::{Extent, Plan, PlannedObject, UnreachableHost};
-use quorate_engine::resource::Registry;
+use quorate_engine::plan::{Plan, PlannedObject, UnreachableHost};
+use quorate_engine::provider::Registry;
+use quorate_engine::scope::Extent;
 use quorate_engine::value::{Text, Value};
 use serde_json::{Map, Value as Json, json};
 

@@ -10,11 +10,11 @@ use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::Diagnostic;
 use crate::evaluation::{Configured, InstanceAt, visible};
-use crate::plan::import::ImportedObject;
 use crate::plan::{Change, Drift, ReplaceOrder, ReplaceReason};
+use crate::provider::schema::{Attr, Schema};
+use crate::provider::{Planned, Resource, Seen};
 use crate::quorum::{ChangePhase, host_address};
-use crate::resource::{Planned, Resource, Seen};
-use crate::schema::{Attr, Schema};
+use crate::scope::ImportedObject;
 use crate::state::Status;
 use crate::value::{Text, Value};
 
@@ -398,4 +398,17 @@ fn explain_refused_replacement(
         because.iter().filter_map(remediation).chain(diagnostic.help.clone()).collect();
     let detail = format!("{} {cause}", diagnostic.detail);
     Diagnostic { detail, ..diagnostic }.help(Help::join(hints, "\n"))
+}
+
+impl ImportedObject {
+    /// Turns a change without steps into a no-op if the object already has all planned values.
+    /// Values that cannot be observed are assumed to match.
+    pub(super) fn simplify(&self, change: Change) -> Change {
+        let Change::Update { before, planned } = change else { return change };
+        let is_complete = planned.steps.is_empty() && planned.after.is_wholly_known();
+        if is_complete && self.matches(&planned.after) {
+            return Change::NoOp { object: planned.after };
+        }
+        Change::Update { before, planned }
+    }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use crate::addr::ConfigAddr;
-use crate::plan::check::{managed_files, removes_file};
+use crate::plan::path_conflicts::{managed_files, removes_file};
 use crate::plan::{Change, PlannedObject, ReplaceOrder};
 use crate::value::Value;
 use crate::world::{Host, Step};
@@ -119,7 +119,7 @@ impl Planner<'_> {
             let Some(attrs) = member.change.after() else { continue };
             for &index in &deleted {
                 let addr = &objects[index].addr;
-                if addr.module == member.addr.module && membership.drops_filter(attrs, addr) {
+                if addr.module == member.addr.module && membership.drops_firewall(attrs, addr) {
                     self.removed_before.push((index, member_index));
                 }
             }

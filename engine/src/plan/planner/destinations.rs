@@ -6,10 +6,10 @@ use super::{Planner, Request};
 use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::{Configured, InstanceAt};
-use crate::footprint::owned_by;
 use crate::observed::Alias;
-use crate::plan::check::removes_file;
-use crate::resource::{Resource, Seen};
+use crate::plan::path_conflicts::removes_file;
+use crate::provider::footprint::owned_by;
+use crate::provider::{Resource, Seen};
 use crate::world::Host;
 
 /// A file that is in the way of an object that moves, but that the same plan may remove.

@@ -87,7 +87,9 @@ impl Planner<'_> {
     fn irreplaceable_keys(&self, addr: &InstanceAddr) -> Option<&'static str> {
         let registry = &self.inputs.registry;
         let object = self.state.objects.get(addr)?.value(addr, registry)?;
-        registry.find_resource(&addr.block.kind)?.irreplaceable_keys(&object)
+        let attrs = &registry.find_resource(&addr.block.kind)?.schema().attrs;
+        let is_set = |name| object.attr(name).is_some_and(|value| value.as_str().is_some());
+        attrs.iter().filter(|attr| is_set(attr.name)).find_map(|attr| attr.irreplaceable_keys)
     }
 
     /// Returns the clusters in the state of which the configuration has no member.
@@ -113,7 +115,7 @@ impl Planner<'_> {
             let member = members.entry(object.addr.clone()).or_default();
             member.configured = object.change.after().cloned();
         }
-        let clusters = group_into_clusters(&members, &|addr| registry.membership(addr));
+        let clusters = group_into_clusters(&members, registry);
         // Members that the plan does not cover count too, so `-target` does not change the answer.
         let mut configured = Vec::new();
         for addr in self.declared().filter(|addr| is_member(addr)) {

@@ -10,8 +10,8 @@ use crate::addr::InstanceAddr;
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Configured;
 use crate::plan::Change;
+use crate::provider::Planned;
 use crate::quorum::{ClusterCondition, with_peers};
-use crate::resource::Planned;
 use crate::world::Host;
 
 /// An error that refuses a plan only if the plan involves the cluster of `member`.
@@ -82,7 +82,7 @@ impl Planner<'_> {
             let resource = self.inputs.registry.find_resource(&addr.block.kind);
             if self.clusters.contains_key(addr) {
                 members.push(addr.clone());
-            } else if resource.is_some_and(|resource| resource.waits_for_members()) {
+            } else if resource.is_some_and(|resource| resource.whole_cluster().is_some()) {
                 let stored = self.clusters.keys().filter(|addr| self.stored.contains_key(addr));
                 let awaited = stored.filter(|member| source.depends_on.contains(&member.config()));
                 members.extend(awaited.cloned());

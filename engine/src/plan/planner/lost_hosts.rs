@@ -7,9 +7,9 @@ use super::Planner;
 use crate::addr::{InstanceAddr, ModuleInstance};
 use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
-use crate::plan::Goal;
-use crate::state::{LostHost, Machine, Stored};
-use crate::world::Host;
+use crate::scope::Goal;
+use crate::state::{LostHost, Stored};
+use crate::world::{Host, Machine};
 
 impl Planner<'_> {
     /// Records each host that this plan treats as permanently lost, and warns about its files.

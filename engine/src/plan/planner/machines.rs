@@ -6,11 +6,12 @@ use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics};
-use crate::plan::check::removes_file;
-use crate::plan::{Change, Goal};
-use crate::resource::{DestroyRequest, Planned, Resource};
-use crate::state::{Machine, Origin, State};
-use crate::world::{Op, Step};
+use crate::plan::Change;
+use crate::plan::path_conflicts::removes_file;
+use crate::provider::{DestroyRequest, Planned, Resource};
+use crate::scope::Goal;
+use crate::state::{Origin, State};
+use crate::world::{Machine, Op, Step};
 
 /// Adapts a removal step so that it stops an imported member without deleting files. The file that
 /// starts the member is renamed so that it cannot start again.

@@ -7,11 +7,13 @@ use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
-use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
-#[cfg(doc)]
-use crate::quorum::lineage;
+use crate::plan::{Change, PlannedObject};
 use crate::quorum::lineage::{DataAction, Denial, Standing};
 use crate::quorum::{MemberChangeKind, ObservedCluster, ObservedMember, ProbeResult};
+use crate::scope::{Goal, PlanOptions};
+
+#[cfg(doc)]
+use crate::quorum::lineage;
 
 /// An action that a plan takes on a member.
 #[derive(Clone, Debug)]

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::plan::{Change, PlannedObject, ReplaceOrder};
+use crate::provider::{Planned, Resource, Seen, WaitStatus};
 use crate::quorum::{ClusterCondition, ObservedCluster, ObservedMember};
-use crate::resource::{Planned, Resource, Seen, WaitStatus};
 use crate::value::Value;
 use crate::world::{Host, Op, Reply, Step};
 

@@ -12,11 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Planner;
 use crate::addr::{InstanceAddr, Key};
 use crate::diag::{Diagnostic, NextStep};
-use crate::footprint::Footprint;
-use crate::plan::Desired;
+use crate::provider::Seen;
+use crate::provider::footprint::Footprint;
 use crate::quorum::ObservedMember;
 use crate::quorum::lineage::Standing;
-use crate::resource::Seen;
+use crate::scope::Desired;
 use crate::value::{Text, Value};
 use crate::world::Host;
 

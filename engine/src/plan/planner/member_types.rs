@@ -10,10 +10,10 @@ use crate::addr::{InstanceAddr, Mode};
 use crate::advice::{Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
-use crate::plan::Desired;
 use crate::quorum::{ObservedMember, group_into_clusters};
-use crate::refactor::RemovedModules;
+use crate::scope::Desired;
 use crate::state::State;
+use crate::state::refactor::RemovedModules;
 
 /// Returns true if the configuration and the state have more than one member type between them.
 pub(super) fn are_mixed(inputs: &Inputs, state: &State) -> bool {
@@ -30,11 +30,13 @@ pub(super) fn are_mixed(inputs: &Inputs, state: &State) -> bool {
 ///
 /// Without this, a new module `source` would destroy all members and bootstrap an empty cluster.
 pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option<Diagnostic> {
-    let membership = |addr: &InstanceAddr| inputs.registry.membership(addr);
     let unmanaged = RemovedModules::of(&inputs.config);
     let stored = state.objects.keys().filter(|addr| !unmanaged.contains(addr));
     let mut members = BTreeMap::new();
-    for addr in stored.chain(desired.objects.keys()).filter(|addr| membership(addr).is_some()) {
+    for addr in stored
+        .chain(desired.objects.keys())
+        .filter(|addr| inputs.registry.membership(addr).is_some())
+    {
         let member = ObservedMember {
             existing: state
                 .objects
@@ -52,7 +54,7 @@ pub(super) fn check(inputs: &Inputs, state: &State, desired: &Desired) -> Option
             }
         }
     }
-    for cluster in group_into_clusters(&members, &membership) {
+    for cluster in group_into_clusters(&members, &inputs.registry) {
         for (member, next) in cluster.members.keys().zip(cluster.members.keys().skip(1)) {
             if member.block.kind != next.block.kind {
                 return Some(refusal(member, next));

@@ -12,14 +12,15 @@ use crate::addr::InstanceAddr;
 use crate::advice::{Argument, Help, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics, NextStep};
 use crate::evaluation::InstanceAt;
-use crate::lost_host::DecodedHost;
 use crate::observed::Observed;
-use crate::plan::{Change, Goal, PlanOptions, PlannedObject};
+use crate::plan::{Change, PlannedObject};
+use crate::provider::{Registry, Resource};
 use crate::quorum::{
     ChangePhase, ChangeRef, ClusterCondition, ClusterId, Member, MemberChange, MemberChangeKind,
     ObservedCluster, ObservedMember, ProbeResult, Rollout, Turn, UnsafeChange, group_into_clusters,
 };
-use crate::resource::{Registry, Resource};
+use crate::scope::{Goal, PlanOptions};
+use crate::state::lost_objects::DecodedHost;
 use crate::value::Text;
 
 /// The cluster of each member.
@@ -46,7 +47,6 @@ pub(crate) fn observed_clusters(
     registry: &Registry,
     options: &PlanOptions,
 ) -> ClustersByMember {
-    let membership = |addr: &InstanceAddr| registry.membership(addr);
     for (addr, member) in &mut members {
         let Some(configured) = &member.configured else { continue };
         if !follows_former_member(addr, configured, lost_hosts, observed, registry) {
@@ -65,7 +65,7 @@ pub(crate) fn observed_clusters(
         }
     }
     let mut clusters = ClustersByMember::default();
-    for mut cluster in group_into_clusters(&members, &membership) {
+    for mut cluster in group_into_clusters(&members, registry) {
         if cluster.members.keys().any(|addr| options.is_in_restore(addr)) {
             cluster.condition = ClusterCondition::Restoring;
         }
@@ -120,7 +120,7 @@ impl Planner<'_> {
         instance: &InstanceAt<'_>,
         resource: &dyn Resource,
     ) -> bool {
-        if !resource.waits_for_members() || self.clusters.is_empty() {
+        if resource.whole_cluster().is_none() || self.clusters.is_empty() {
             return false;
         }
         let references = &self.references[instance.place.node];

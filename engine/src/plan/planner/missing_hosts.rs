@@ -2,10 +2,11 @@
 
 use super::Planner;
 use crate::addr::InstanceAddr;
-use crate::plan::targeting::HeldBack;
-use crate::plan::{Exclusion, Extent, Goal};
+use crate::plan::Exclusion;
+use crate::provider::Planned;
 use crate::quorum::lineage::Standing;
-use crate::resource::Planned;
+use crate::scope::HeldBack;
+use crate::scope::{Extent, Goal};
 use crate::state::Status;
 use crate::value::Value;
 use crate::world::Host;
@@ -43,7 +44,7 @@ impl Planner<'_> {
         }
     }
 
-    /// See [`crate::resource::DestroyRequest::spanning`].
+    /// See [`crate::provider::DestroyRequest::spanning`].
     ///
     /// The destroy steps need these values because the object's own copy may be outdated: a worker
     /// could otherwise be drained through a control plane node that is gone.

@@ -6,10 +6,10 @@ use super::{Planner, Source, unreadable};
 use crate::addr::{InstanceAddr, Key};
 use crate::config::{Block, Repetition};
 use crate::diag::{Diagnostic, Diagnostics};
-use crate::plan::{Change, DeleteReason, Goal, PlannedObject};
-use crate::quorum::ChangePhase;
-use crate::quorum::{ObservedCluster, Turn};
-use crate::resource::{DestroyRequest, Seen};
+use crate::plan::{Change, DeleteReason, PlannedObject};
+use crate::provider::{DestroyRequest, Seen};
+use crate::quorum::{ChangePhase, ObservedCluster, Turn};
+use crate::scope::Goal;
 use crate::state::{Status, Stored};
 use crate::value::Value;
 

@@ -11,7 +11,8 @@ use super::{Planning, Source};
 use crate::addr::{InstanceAddr, ModulePath};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Inputs;
-use crate::plan::{Change, PlannedObject, Targeting};
+use crate::plan::{Change, PlannedObject};
+use crate::scope::Targeting;
 use crate::state::State;
 
 /// Plans to take the objects of modules with a `removed` block out of the state, without changing a

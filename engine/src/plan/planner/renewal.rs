@@ -12,7 +12,7 @@ use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::{Configured, Locations};
 use crate::payload::Payload;
 use crate::plan::{Change, PlannedObject};
-use crate::resource::{Resource, Seen};
+use crate::provider::{Resource, Seen};
 use crate::state::{Status, Stored};
 use crate::value::Value;
 

@@ -6,11 +6,10 @@ use crate::addr::InstanceAddr;
 use crate::config::IgnoreChanges;
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
+use crate::provider::schema::{Role, Schema};
+use crate::provider::sensitive::{Secrets, hide_contents, propagate};
+use crate::provider::{PlanRequest, Planned, RemovedCa, Resource};
 use crate::quorum::{ObservedCluster, Turn};
-use crate::resource::{PlanRequest, Planned, Resource};
-use crate::schema::{Role, Schema};
-use crate::sensitive::{Secrets, hide_contents, propagate};
-use crate::state::RemovedCa;
 use crate::value::Value;
 use crate::world::Host;
 

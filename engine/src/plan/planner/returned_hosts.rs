@@ -11,12 +11,14 @@ use super::{Planner, Source};
 use crate::addr::InstanceAddr;
 use crate::advice::{Quorate, help};
 use crate::diag::{Diagnostic, NextStep};
-use crate::footprint::Footprint;
-use crate::lost_host::{DecodedHost, LostObject, Role, Verdict};
 use crate::observed::Observed;
-use crate::plan::{Change, DeleteReason, Extent, Goal, PlannedObject};
-use crate::resource::{DestroyRequest, Registry};
+use crate::observed::returned_host::Verdict;
+use crate::plan::{Change, DeleteReason, PlannedObject};
+use crate::provider::footprint::Footprint;
+use crate::provider::{DestroyRequest, Registry};
+use crate::scope::{Extent, Goal};
 use crate::state::Origin;
+use crate::state::lost_objects::{DecodedHost, LostObject, Role};
 use crate::value::Value;
 use crate::world::{Host, Step};
 

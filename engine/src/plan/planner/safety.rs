@@ -14,10 +14,10 @@ use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::Inputs;
 use crate::plan::{
-    Change, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, Targeting,
-    schedule,
+    Change, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, schedule,
 };
 use crate::quorum::{ObservedCluster, ProbeResult};
+use crate::scope::Targeting;
 use crate::state::State;
 use crate::value::Value;
 use crate::world::Host;

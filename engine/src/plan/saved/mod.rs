@@ -24,10 +24,12 @@ use crate::config::{FileSnapshot, MemoryFiles, UnsealMethods};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::{Plan, PlanOptions};
+use crate::plan::Plan;
+use crate::scope::PlanOptions;
 use crate::state::{QuorateVersion, RecipientChange, State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
 use file::Kind;
+
 pub use file::PlanFileError;
 pub use viewable::{Viewable, read_viewable, write_offline};
 

@@ -9,8 +9,7 @@ use super::file::{self, Kind};
 use super::{PlanFileError, part};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
-use crate::offline::OfflinePlan;
-use crate::plan::Plan;
+use crate::plan::{OfflinePlan, Plan};
 use crate::value::{Text, Value, with_secrets};
 
 /// A plan as it is reviewed, with placeholders for sensitive values.

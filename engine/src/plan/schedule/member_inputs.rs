@@ -11,8 +11,8 @@ use std::sync::Arc;
 use super::Scheduler;
 use crate::addr::InstanceAddr;
 use crate::plan::Change;
+use crate::provider::Seen;
 use crate::quorum::{ClusterCondition, ObservedCluster, ProbeResult};
-use crate::resource::Seen;
 use crate::state::State;
 
 /// The jobs that affect one member.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use super::Scheduler;
 
 impl Scheduler<'_> {
-    /// Chains the changes of each block that have a [`crate::resource::Planned::rollout_rank`].
+    /// Chains the changes of each block that have a [`crate::provider::Planned::rollout_rank`].
     pub(super) fn one_replica_at_a_time(&mut self) {
         let mut blocks = BTreeMap::new();
         let mut other_renewals = Vec::new();

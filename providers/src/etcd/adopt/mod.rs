@@ -21,17 +21,17 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, Fault, NextStep};
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::MemberId;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError, join_all};
 
-pub use self::authorities::TrustedCa;
-pub use self::generate_config::Imports;
-pub use self::member::RunningMember;
 use self::process::{Process, Supervisor};
 use super::topology::exchange::{ask_one, in_one_round_trip};
 use crate::advice::{Advice, REPAIR_GUIDE};
 use crate::etcd_api::{self, Call, Denial, ListedMember, MemberList, Response, Status};
+
+pub use self::authorities::TrustedCa;
+pub use self::generate_config::Imports;
+pub use self::member::RunningMember;
 
 /// The unit that the `etcd-systemd` module adopts.
 const UNIT: &str = "etcd.service";

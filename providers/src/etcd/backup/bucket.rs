@@ -143,7 +143,8 @@ mod client {
             let S3 { bucket, region, endpoint, .. } = &self.0;
             let mut builder = AmazonS3Builder::new()
                 .with_client_options(
-                    ClientOptions::new().with_timeout(quorate_engine::timeout::scaled(TIMEOUT)),
+                    ClientOptions::new()
+                        .with_timeout(quorate_engine::world::timeout::scaled(TIMEOUT)),
                 )
                 .with_retry(RetryConfig { max_retries: 5, ..RetryConfig::default() })
                 .with_bucket_name(bucket)

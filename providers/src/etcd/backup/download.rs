@@ -4,10 +4,10 @@ use std::io::{self, BufRead as _, BufReader, ErrorKind, Read, Write};
 use std::process::Stdio;
 
 use flate2::read::MultiGzDecoder;
-use quorate_engine::activity::Activity;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
+use quorate_engine::world::activity::Activity;
 
 use super::manifest::Manifest;
 use super::source::SnapshotSource;

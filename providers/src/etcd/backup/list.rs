@@ -3,9 +3,10 @@
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, ListedFile, Look, Query, Reply, WantContent, WorldError};
+use quorate_engine::world::{
+    Host, ListedFile, Look, Query, Reply, WantContent, WorldError, join_all,
+};
 
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
 use super::source::{CatalogEntry, SnapshotSource};

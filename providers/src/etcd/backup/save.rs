@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use prost::Message as _;
-use quorate_engine::activity::Activity;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Host, Reply};
 use tempfile::NamedTempFile;
 

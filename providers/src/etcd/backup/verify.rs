@@ -11,10 +11,10 @@
 use std::time::{Duration, Instant};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{Refusal, Registry};
+use quorate_engine::provider::{Refusal, Registry};
 use quorate_engine::state::{BackupTest, LockedState, RestoreProof, StoreError};
-use quorate_engine::timeout::scaled;
 use quorate_engine::value::Value;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{
     Content, Expect, Host, LocalFile, Look, Op, Query, Reply, Step, UnitVerb, WorldError,
 };

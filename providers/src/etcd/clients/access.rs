@@ -6,8 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::plan::{Plan, PlannedObject};
-use quorate_engine::resource::Registry;
-use quorate_engine::state::{IssuedCertificate, State, rfc3339};
+use quorate_engine::provider::{IssuedCertificate, Registry};
+use quorate_engine::state::{State, rfc3339};
 use quorate_engine::value::Value;
 
 use crate::etcd::spec::member::LoadedCas;

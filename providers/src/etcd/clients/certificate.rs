@@ -7,21 +7,21 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
-use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{Env, Refusal, Registry};
-use quorate_engine::state::{IssuedCertificate, State};
+use quorate_engine::provider::host_checks::ClusterObject;
+use quorate_engine::provider::{Env, IssuedCertificate, Refusal, Registry};
+use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use zeroize::Zeroizing;
 
-use crate::etcd::runner::{self, systemd::Certificates};
+use crate::attrs;
+use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::safety::PEER_NAME;
 use crate::etcd::topology::probe;
-use crate::etcd::{KnownMember, ManagedCluster};
-use crate::pki::Signers;
+use crate::etcd::{KnownMember, ManagedCluster, runner};
+use crate::pki::{self, Signers};
 use crate::tls::crl::Serial;
 use crate::tls::{Subject, bundle};
-use crate::{attrs, pki};
 
 /// The flags with which a member restricts the certificates that its peer port accepts.
 const PEER_FLAGS: [&str; 2] = ["peer-cert-allowed-cn", "peer-cert-allowed-hostname"];

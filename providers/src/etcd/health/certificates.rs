@@ -3,10 +3,9 @@
 use std::ops::RangeInclusive;
 
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::observe::join_all;
-use quorate_engine::state::IssuedCertificate;
+use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look};
+use quorate_engine::world::{Host, Look, join_all};
 use time::Duration;
 
 use super::diagnosis::{DAY, age};

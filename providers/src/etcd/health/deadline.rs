@@ -5,9 +5,8 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_engine::observe::join_all;
-use quorate_engine::timeout::scaled;
-use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
+use quorate_engine::world::timeout::scaled;
+use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
 use tokio::sync::watch;
 
 use crate::transport::error::{TIMED_OUT, world};

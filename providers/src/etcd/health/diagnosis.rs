@@ -8,9 +8,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::advice::{Argument, Quorate, help};
-use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Look, Query, Reply};
+use quorate_engine::world::{Look, Query, Reply, join_all};
 use tokio::time::{Instant, sleep};
 
 use super::problem::Problem;

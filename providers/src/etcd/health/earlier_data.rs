@@ -5,9 +5,8 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::{EarlierData, Proposed};
-use quorate_engine::observe::join_all;
-use quorate_engine::world::{Look, Query, Reply, WorldError};
+use quorate_engine::provider::host_checks::{EarlierData, Proposed};
+use quorate_engine::world::{Look, Query, Reply, WorldError, join_all};
 
 use crate::attrs;
 use crate::etcd::backup::snapshot_file::timestamp_in_name;

@@ -5,9 +5,8 @@
 
 use std::time::Duration;
 
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::ClusterId;
-use quorate_engine::world::{EndedRun, Ending, Look, Query, Reply, Runs, Stall};
+use quorate_engine::world::{EndedRun, Ending, Look, Query, Reply, Runs, Stall, join_all};
 
 use super::peer_links::{Link, Peer, peers_of};
 use super::status::{ClusterStatus, MemberHost};

@@ -3,7 +3,7 @@
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::lost_host::Remains;
+use quorate_engine::provider::Remains;
 use quorate_engine::world::{Disk, Reply};
 
 use super::problem::Problem;

@@ -3,8 +3,8 @@
 //! A member that moves leaves the cluster before it writes to its new disk. If that disk were too
 //! small, the cluster would be left with one member fewer.
 
-use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply};
 

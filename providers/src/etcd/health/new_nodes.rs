@@ -1,10 +1,9 @@
 //! Checks the hosts that a plan makes Kubernetes nodes, and the etcd that their API servers use.
 
-use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply};
+use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 
 use crate::attrs;
 use crate::etcd::runner;

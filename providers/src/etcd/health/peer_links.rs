@@ -2,8 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::observe::join_all;
-use quorate_engine::world::{Connection, Firewall, Host, Look, Query, Reply};
+use quorate_engine::world::{Connection, Firewall, Host, Look, Query, Reply, join_all};
 
 use super::evidence::Evidence;
 use super::status::MemberHost;

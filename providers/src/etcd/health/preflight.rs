@@ -5,12 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
 use quorate_engine::world::Requirement::{self, Executable, Reachable, RootOnly, Tools, Writable};
-use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb};
+use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, join_all};
 
 use super::{new_disks, new_nodes, stale_ca_keys};
 use crate::attrs;

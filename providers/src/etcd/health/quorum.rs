@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::majority;
-use quorate_engine::world::{FailureKind, Host, Look, Reply, WorldError};
+use quorate_engine::world::{FailureKind, Host, Look, Reply, WorldError, join_all};
 
 use super::problem::Problem;
 use super::status::MemberHost;

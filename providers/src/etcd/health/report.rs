@@ -4,23 +4,23 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::{Checks, ClusterObject, EarlierData, Inspection, Proposed};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::IssuedCertificate;
+use quorate_engine::provider::host_checks::{
+    Checks, ClusterObject, EarlierData, Inspection, Proposed, StoredObjects,
+};
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::resource::Registry;
-use quorate_engine::state::{BackupTest, IssuedCertificate, State};
+use quorate_engine::state::BackupTest;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Step, WorldError};
+use quorate_engine::world::{Host, Look, Step, WorldError, join_all};
 
 use super::checks::{CHECKS, Finding, Severity};
 use super::deadline::WithDeadline;
 use super::diagnosis::{Clocks, measure};
 use super::hashkv::{Hashes, stopped};
-use super::start_checks;
 use super::status::{ClusterStatus, MemberHost, detect_members, survey};
 use super::view::View;
-use super::{evidence, peer_links, quorum};
+use super::{evidence, peer_links, quorum, start_checks};
 use crate::etcd::backup::list::SnapshotLocation;
 use crate::etcd::resource::cluster::{ClusterAttrs, has_member};
 use crate::etcd::topology::former_member::returned;
@@ -285,13 +285,11 @@ impl Checks for PlanChecks {
     async fn control_planes(
         &self,
         look: &dyn Look,
-        state: &State,
-        registry: &Registry,
+        stored: &StoredObjects<'_>,
         is_reached: &(dyn for<'h> Fn(&'h Host) -> bool + Sync),
         now: i64,
     ) -> Inspection {
-        let mut clusters =
-            query_nodes(look, look, Kubernetes::all(state, registry), is_reached).await;
+        let mut clusters = query_nodes(look, look, Kubernetes::among(stored), is_reached).await;
         clusters.retain(|cluster| cluster.nodes.iter().any(|node| node.report.is_ok()));
         Inspection {
             findings: findings_of_plan(&View { kubernetes: &clusters, now, ..View::default() }),

@@ -5,11 +5,10 @@
 //! replaces the key only in the cases of `kubeadm/ca_key.rs`, and never deletes what may be its
 //! only copy.
 
-use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Op, Reply};
+use quorate_engine::world::{Host, Look, Op, Reply, join_all};
 
 use crate::attrs;
 use crate::etcd::topology::exchange::ask_one;

@@ -2,11 +2,10 @@
 //! those that it would stop.
 
 use quorate_engine::advice::help;
-use quorate_engine::checks::Proposed;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::quorum::majority;
-use quorate_engine::world::{Host, Look, Op, Query, Reply, StartRequirement};
+use quorate_engine::world::{Host, Look, Op, Query, Reply, StartRequirement, join_all};
 
 use super::preflight::is_member;
 use super::problem::Problem;

@@ -10,13 +10,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::ModuleInstance;
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::quorum::{
     ClusterId, ListEntry, MemberId, MemberIdentity, majority, match_members,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WorldError};
+use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
 
 use crate::advice::Advice;
 use crate::etcd::activity;
@@ -27,9 +26,7 @@ use crate::etcd::backup::snapshot_file::is_complete;
 use crate::etcd::resource::cluster::has_member;
 use crate::etcd::spec::flags::POD_NAME;
 use crate::etcd::topology::exchange::{ask_one, in_one_round_trip};
-pub use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
-pub use crate::etcd::topology::observation::Expiry;
 use crate::etcd::topology::observation::{Observation, observe};
 use crate::etcd::topology::probe;
 use crate::etcd::topology::startup::{self, Prevents};
@@ -39,6 +36,9 @@ use crate::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response}
 use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kubelet::failure_log::{self, Quote};
 use crate::units::size;
+
+pub use crate::etcd::topology::member_host::MemberHost;
+pub use crate::etcd::topology::observation::Expiry;
 
 /// A cluster as seen from one of its members.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::quorum::lineage::{Consent, DataAction, Denial, Standing, permit};
-use quorate_engine::state::IssuedCertificate;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 

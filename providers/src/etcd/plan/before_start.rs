@@ -1,6 +1,6 @@
 //! Steps that precede any start of a member under systemd, whatever the reason for the start.
 
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, Step, UnitVerb};
 

@@ -9,8 +9,8 @@
 //! it restarts the container.
 
 use quorate_engine::digest::sha256_hex;
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::quorum::{Member, MemberKey, ProbeResult};
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Query, Step};
 

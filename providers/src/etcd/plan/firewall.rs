@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use quorate_engine::provider::{PlanRequest, Planned};
 use quorate_engine::quorum::{MemberChangeKind, ObservedMember};
-use quorate_engine::resource::{PlanRequest, Planned};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Query, Requirement, Step};
 

@@ -6,8 +6,8 @@
 //! and the previous pair stays on the host until then. A member that is down cannot verify
 //! anything, so it gets its certificate after the others have verified theirs.
 
+use quorate_engine::provider::{Planned, Rollback, Seen};
 use quorate_engine::quorum::{ObservedCluster, ObservedMember, ProbeResult};
-use quorate_engine::resource::{Planned, Rollback, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Step};
 

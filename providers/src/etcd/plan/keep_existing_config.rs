@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::quorum::ObservedCluster;
-use quorate_engine::resource::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
 use super::AS_CONFIGURED;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::etcd::plan::upgrade::PeerVersions;
-use crate::etcd::plan::{membership, upgrade};
+use crate::etcd::plan::membership;
+use crate::etcd::plan::upgrade::{self, PeerVersions};
 use crate::etcd::runner::{Runner, RunnerKind};
 use crate::etcd::spec::data_dir::Data;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};

@@ -4,8 +4,8 @@
 //! only one learner, which a joining voter also needs to be (etcd: `ValidateMaxLearnerConfig`).
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::{Member, ObservedCluster, ObservedMember};
-use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Ask;
 

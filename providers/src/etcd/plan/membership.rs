@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::provider::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, Member, MemberChange, MemberChangeKind, ObservedCluster,
     ObservedMember, ProbeResult, Turn, UnsafeChange, majority,
 };
-use quorate_engine::resource::{DestroyRequest, PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, FailureKind, Step};
 

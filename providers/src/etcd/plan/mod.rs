@@ -27,9 +27,9 @@ mod startup_limit;
 pub(super) mod upgrade;
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::quorum::{Member, MemberChange, MemberChangeKind, ObservedCluster};
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
-use quorate_engine::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step, UnitVerb};
 

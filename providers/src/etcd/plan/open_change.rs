@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::{ObservedCluster, ObservedMember};
-use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
 use super::decision_table::{Case, ClusterFact, Facts, HostFact};

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Disk, Host, Query, Reply};
 

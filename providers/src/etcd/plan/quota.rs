@@ -3,8 +3,8 @@
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::ObservedMember;
-use quorate_engine::resource::Refusal;
 
 use super::{MemberPlan, Prior};
 use crate::etcd::runner::Flags;

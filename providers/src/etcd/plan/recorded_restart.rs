@@ -1,10 +1,10 @@
 //! The steps around a restart that leaves a member's own files as they are: by its kubelet, by
 //! `quorate restart` or by a reboot.
 
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::{
     Member, MemberChange, MemberChangeKind, ObservedCluster, ProbeResult,
 };
-use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Query, Step};
 

@@ -2,10 +2,10 @@
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
+use quorate_engine::provider::{Planned, Refusal, Rollback};
 use quorate_engine::quorum::{
     ClusterCondition, ObservedCluster, ObservedMember, ProbeResult, majority,
 };
-use quorate_engine::resource::{Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Step};
 
@@ -15,8 +15,7 @@ use crate::attrs;
 use crate::etcd::plan::{membership, upgrade};
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member;
-use crate::etcd::spec::version::EtcdRelease;
-use crate::etcd::spec::version::release_in;
+use crate::etcd::spec::version::{EtcdRelease, release_in};
 use crate::etcd::topology::probe;
 use crate::etcd::wait::{Identity, Probe};
 use crate::etcd_api::{Call, Credentials};

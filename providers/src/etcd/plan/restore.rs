@@ -1,7 +1,7 @@
 //! Plans the member that a restore starts, and a member on the host of a former member.
 
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::quorum::{ClusterCondition, ObservedCluster};
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 
 use super::{MemberPlan, create_and_start, keep_existing_config, plain};

@@ -4,21 +4,19 @@
 
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::digest::sha256_hex;
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::{Member, ObservedCluster, ProbeResult};
-use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Query, Step};
 
 use super::{MemberPlan, Prior};
 use crate::attrs;
 use crate::etcd::plan::decision_table::Case;
-use crate::etcd::plan::upgrade::MinorChange;
-use crate::etcd::plan::{membership, upgrade};
-use crate::etcd::runner::systemd;
-use crate::etcd::runner::{RunnerKind, StartupFile};
+use crate::etcd::plan::membership;
+use crate::etcd::plan::upgrade::{self, MinorChange};
+use crate::etcd::runner::{RunnerKind, StartupFile, systemd};
 use crate::etcd::spec::data_dir::{self, Data};
-use crate::etcd::spec::member;
-use crate::etcd::spec::member::Lifecycle;
+use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::wait::{self, Probe};
 use crate::host::files::{self, WantedFile, is_moved};
 use crate::transport::path::parent;

@@ -2,20 +2,19 @@
 //! Nothing here depends on the condition of a cluster.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Refusal};
-use quorate_engine::schema::{Role, Schema};
+use quorate_engine::provider::schema::{Role, Schema};
+use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::Content;
 
 use super::preflight;
-use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::runner::{Runner, StartupFile, systemd};
 use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::lint::advisories;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::host::files::{self, WantedFile};
-use crate::lint;
+use crate::{attrs, lint};
 
 /// A member's URLs, which are derived from its other attributes.
 const URLS: [&str; 3] =

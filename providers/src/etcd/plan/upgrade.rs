@@ -6,7 +6,7 @@
 
 use quorate_engine::advice::{Help, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::resource::{PlanRequest, Refusal};
+use quorate_engine::provider::{PlanRequest, Refusal};
 
 use crate::etcd::runner::RunnerKind;
 use crate::etcd::spec::member::Pod;

@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::evaluation::Inputs;
-use quorate_engine::resource::{DataSource, Refusal};
-use quorate_engine::schema::Schema;
-use quorate_engine::validate::validate;
+use quorate_engine::evaluation::validate::validate;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 

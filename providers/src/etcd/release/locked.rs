@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use quorate_engine::resource::{DataSource, Refusal, Registry};
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DataSource, Refusal, Registry};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};

@@ -17,17 +17,17 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 
-use quorate_engine::resource::{DataSource, Refusal};
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
 use super::spec::version::{EtcdRelease, EtcdVersion};
 use crate::attrs;
 use crate::attrs::typed::attributes;
+use checksums::Pinned;
 
 pub use checksums::LOCK_FILE;
-use checksums::Pinned;
 pub use configured::ConfiguredVersion;
 pub use locked::LockedReleaseData;
 pub use store::{DownloadEvent, Permit, ReleaseStore};

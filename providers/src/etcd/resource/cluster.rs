@@ -16,17 +16,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_engine::activity::Activity;
+use quorate_engine::provider::schema::{Attr, Schema};
+use quorate_engine::provider::{
+    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus, WholeCluster,
+};
 use quorate_engine::quorum::lineage::{Standing, is_split};
 use quorate_engine::quorum::{ClusterId, ObservedCluster, majority};
-use quorate_engine::resource::{
-    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
-};
-use quorate_engine::schema::{Attr, Schema};
 use quorate_engine::value::{Text, Type, Value};
+use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
-use crate::attrs;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
 use crate::etcd::spec::flags::POD_NAME;
@@ -34,11 +33,11 @@ use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::probe;
 use crate::etcd_api::{self, Call, Credentials, MemberList, Poll, Status};
-use crate::import_id;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubelet::failure_log;
 use crate::rules::no_path;
 use crate::transport::connection::connection_type;
+use crate::{attrs, import_id};
 
 /// The timeout for a new cluster, which may have to pull all images first.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -218,19 +217,8 @@ impl Resource for EtcdCluster {
         true
     }
 
-    fn waits_for_members(&self) -> bool {
-        true
-    }
-
-    fn cluster_id(&self, object: &Value) -> Option<ClusterId> {
-        if unverified_id(object).is_some() {
-            return None;
-        }
-        ClusterAttrs::of(object).cluster_id().map(ClusterId::from)
-    }
-
-    fn has_member(&self, object: &Value, member: &Value) -> bool {
-        MemberHost::of(member).is_some_and(|member| has_member(object, &member))
+    fn whole_cluster(&self) -> Option<&dyn WholeCluster> {
+        Some(self)
     }
 
     fn activity(&self, replies: &[Reply]) -> Option<Activity> {
@@ -255,6 +243,31 @@ impl Resource for EtcdCluster {
         failure_log::explained(awaited, step, replies)
     }
 
+    fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
+        let agreement = steps.iter().zip(replies).find_map(|(step, replies)| {
+            agreement(&awaited_by(step, &after), &Poll::of(step, replies)).ok()
+        });
+        let Some(agreement) = agreement else { return after };
+        let known = [
+            ClusterAttrs::cluster_id(agreement.cluster_id),
+            ClusterAttrs::version(agreement.version),
+        ];
+        attrs::with(&after, known)
+    }
+}
+
+impl WholeCluster for EtcdCluster {
+    fn cluster_id(&self, object: &Value) -> Option<ClusterId> {
+        if unverified_id(object).is_some() {
+            return None;
+        }
+        ClusterAttrs::of(object).cluster_id().map(ClusterId::from)
+    }
+
+    fn has_member(&self, object: &Value, member: &Value) -> bool {
+        MemberHost::of(member).is_some_and(|member| has_member(object, &member))
+    }
+
     fn after_health_check(&self, object: &Value, cluster: &ObservedCluster) -> Option<Value> {
         let recorded = ClusterAttrs::of(object);
         // A resource block can have the members of several clusters.
@@ -273,18 +286,6 @@ impl Resource for EtcdCluster {
         let revision = revisions.into_iter().nth_back(cluster.members.len() / 2);
         let revision = revision.filter(|revision| *revision > recorded.revision().unwrap_or(0))?;
         Some(attrs::with(object, [ClusterAttrs::revision(revision)]))
-    }
-
-    fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-        let agreement = steps.iter().zip(replies).find_map(|(step, replies)| {
-            agreement(&awaited_by(step, &after), &Poll::of(step, replies)).ok()
-        });
-        let Some(agreement) = agreement else { return after };
-        let known = [
-            ClusterAttrs::cluster_id(agreement.cluster_id),
-            ClusterAttrs::version(agreement.version),
-        ];
-        attrs::with(&after, known)
     }
 }
 

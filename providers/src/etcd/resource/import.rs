@@ -2,17 +2,16 @@
 
 use std::net::IpAddr;
 
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
-use crate::attrs;
 use crate::etcd::runner::Flags;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::{Network, port_of};
 use crate::etcd::topology::probe;
-use crate::import_id;
+use crate::{attrs, import_id};
 
 /// The error for a data directory without a manifest or settings file that identifies the member.
 pub(crate) fn unidentified() -> Refusal {

@@ -1,17 +1,16 @@
 //! The resource type for members, generic over the runner.
 
-use quorate_engine::activity::Activity;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::checks::ClusterObject;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::lost_host::Remains;
-use quorate_engine::quorum::{MemberKey, Membership, ObservedCluster, ObservedMember, ProbeResult};
-use quorate_engine::resource::{
-    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
+use quorate_engine::provider::host_checks::ClusterObject;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Membership, PlanRequest, Planned, Refusal, Remains, Resource, Seen, WaitStatus,
 };
-use quorate_engine::schema::Schema;
+use quorate_engine::quorum::{MemberKey, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::value::Value;
+use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 
 use super::import;
@@ -296,7 +295,7 @@ impl<R: Runner> Membership for MemberType<R> {
         Reader::of(member).is_some_and(|reader| reader.reads(op))
     }
 
-    fn drops_filter(&self, attrs: &Value, addr: &InstanceAddr) -> bool {
+    fn drops_firewall(&self, attrs: &Value, addr: &InstanceAddr) -> bool {
         BuiltinBlock::of(addr) == Some(BuiltinBlock::Firewall)
             && Lifecycle::of(attrs).firewall().is_none()
     }

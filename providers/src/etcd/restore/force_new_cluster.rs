@@ -9,8 +9,8 @@
 use std::time::Duration;
 
 use quorate_engine::apply::{Halt, Run, Stop};
-use quorate_engine::resource::Refusal;
-use quorate_engine::timeout::scaled;
+use quorate_engine::provider::Refusal;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Host, Look, Op, Query, Reply, Step, UnitVerb, WorldError};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::config_graph::{ConfigGraph, Node};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
+use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
 
 use super::{ClusterToRestore, Operator, Restoring};

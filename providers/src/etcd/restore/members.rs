@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_engine::event::{Event, Events};
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
     ClusterRecord, Consent, DataAction, Standing, is_split, permit,
 };
 use quorate_engine::quorum::{ClusterId, MemberIds};
-use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError};
+use quorate_engine::world::{Host, Look, Query, Reply, Step, WorldError, join_all};
 
 use super::restored_data::{STAGING_DIR, remove, restore_dir};
 use crate::etcd::KnownMember;

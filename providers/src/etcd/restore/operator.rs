@@ -3,9 +3,10 @@
 use quorate_engine::apply::Halt;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Plan, PlanOptions, Planning};
+use quorate_engine::plan::{Plan, Planning};
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing, UnfinishedRestore};
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::state::State;
 use quorate_engine::world::{Host, Step};
 

@@ -4,13 +4,12 @@ use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, NextStep, Severity};
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{
     ClusterRecord, Consent, DataAction, Standing, UnfinishedRestore, permit,
 };
 use quorate_engine::quorum::majority;
 use quorate_engine::suggest::did_you_mean;
-use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError};
+use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError, join_all};
 
 use super::start_obstacles::StartObstacles;
 use super::{ClusterToRestore, KnownMember, Request, Survey, SurveyedMember, SurveyedMembers};

@@ -17,9 +17,10 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Outcome, Run, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::event::{Events, IgnoreEvents};
-use quorate_engine::plan::{PlannedObject, Target};
+use quorate_engine::plan::PlannedObject;
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{ClusterRecord, RestoredMember, Standing, UnfinishedRestore};
+use quorate_engine::scope::Target;
 use quorate_engine::state::{LockedState, rfc3339};
 use quorate_engine::world::{Host, LocalFile, Step};
 
@@ -27,8 +28,10 @@ use super::operator::{Operator, Origin, Preview, Proposal};
 use super::restored_data::{Build, RestoredData};
 use super::start_obstacles::StartObstacles;
 use super::steps::Planned;
-use super::{ClusterToRestore, KnownMember, SurveyedMembers, cluster_id, observe_members};
-use super::{preflight, settings};
+use super::{
+    ClusterToRestore, KnownMember, SurveyedMembers, cluster_id, observe_members, preflight,
+    settings,
+};
 use crate::etcd::backup::snapshot_file::Snapshot;
 use crate::etcd::runner::test_pod;
 use crate::etcd::topology::former_member::serving_beside;

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
-use quorate_engine::plan::{Plan, Target};
+use quorate_engine::plan::Plan;
 use quorate_engine::quorum::MemberChangeKind;
+use quorate_engine::scope::Target;
 use quorate_engine::value::Text;
-use quorate_engine::world::{Look, Op};
+use quorate_engine::world::{Look, Op, join_all};
 
 use super::{ClusterToRestore, KnownMember};
 use crate::etcd::topology::exchange::in_one_round_trip;

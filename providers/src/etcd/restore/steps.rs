@@ -6,9 +6,10 @@ use quorate_engine::apply::{
 use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, NextStep, Severity};
 use quorate_engine::event::Event;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Extent, PlanOptions, Planning, Target, schedule};
-use quorate_engine::refactor::in_order;
+use quorate_engine::plan::{Planning, schedule};
+use quorate_engine::scope::{Extent, PlanOptions, Target};
 use quorate_engine::state::Entry;
+use quorate_engine::state::refactor::in_order;
 use quorate_engine::world::{Host, Step, WorldError};
 
 use super::kubernetes::or_only_etcd;

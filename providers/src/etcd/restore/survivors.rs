@@ -7,9 +7,9 @@
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing, is_split};
+use quorate_engine::world::join_all;
 
 use super::force_new_cluster::Survivor;
 use super::{

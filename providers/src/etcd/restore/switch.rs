@@ -5,11 +5,10 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Stop};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::event::IgnoreEvents;
-use quorate_engine::observe::join_all;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing, UnfinishedRestore};
 use quorate_engine::quorum::{ClusterId, MemberIds};
 use quorate_engine::state::Entry;
-use quorate_engine::world::Step;
+use quorate_engine::world::{Step, join_all};
 
 use super::{
     KnownMember, Operator, Preview, Proposal, Restoring, Survey, SurveyedMember, observe_members,

@@ -18,14 +18,14 @@ use std::time::Duration;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
-use quorate_engine::resource::Registry;
+use quorate_engine::provider::Registry;
 use quorate_engine::value::Text;
 use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
 
+use crate::transport::error;
+
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
-
-use crate::transport::error;
 
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]

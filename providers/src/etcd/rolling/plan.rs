@@ -5,22 +5,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::{Refusal, Registry};
 use quorate_engine::quorum::{
     ChangePhase, ChangeRef, ObservedCluster, ObservedMember, Rollout, group_into_clusters,
 };
-use quorate_engine::resource::{Refusal, Registry};
 use quorate_engine::state::{Checkpoint, RESUMABLE_FOR, State};
 use quorate_engine::value::Text;
-use quorate_engine::world::{Host, Look, Step};
+use quorate_engine::world::{Host, Look, Step, join_all};
 
 use super::turn::{Method, Turn, before_command};
 use super::{Request, preflight, safety, startup};
 use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
 use crate::etcd::plan::recorded_restart::ListedObject;
-use crate::etcd::wait;
-use crate::etcd::{KnownMember, ManagedCluster};
+use crate::etcd::{KnownMember, ManagedCluster, wait};
 use crate::etcd_api::membership::Change;
 use crate::kubeadm::{api_servers, restart};
 
@@ -93,7 +91,7 @@ pub async fn plan(
     let key: Text = format!("{} -target={}", request.command(), cluster.name).into();
     let record = record(state.checkpoint(&key), &request, now);
     let assumed = probe_members(look, state, registry).await;
-    let clusters = group_into_clusters(&assumed, &|addr| registry.membership(addr));
+    let clusters = group_into_clusters(&assumed, registry);
     let all = candidates(look, &clusters, &request).await;
     let own = || all.iter().filter(|member| cluster.contains(member.addr));
     let is_named = |name: &Text| request.members.is_empty() || request.members.contains(name);

@@ -2,12 +2,11 @@
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
+use quorate_engine::provider::{Refusal, Registry};
 use quorate_engine::quorum::ProbeResult;
-use quorate_engine::resource::{Refusal, Registry};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply};
+use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 
 use super::Request;
 use super::plan::Candidate;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
+use quorate_engine::provider::Registry;
 use quorate_engine::quorum::ObservedCluster;
-use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 

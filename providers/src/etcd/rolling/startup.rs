@@ -1,9 +1,8 @@
 //! Checks that the members of a turn could start again.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::observe::join_all;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, WorldError};
+use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, WorldError, join_all};
 
 use super::Request;
 use super::turn::Turn;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Conditions;
+use quorate_engine::provider::{Refusal, WaitStatus};
 use quorate_engine::quorum::MemberChange;
-use quorate_engine::resource::{Refusal, WaitStatus};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{
     Host, Look, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
@@ -14,10 +14,9 @@ use quorate_engine::world::{
 use serde_json::json;
 
 use super::Reboot;
-use crate::etcd::activity;
 use crate::etcd::runner::systemd;
 use crate::etcd::spec::{data_dir, member};
-use crate::etcd::wait;
+use crate::etcd::{activity, wait};
 use crate::host::{steps, unit};
 use crate::kubeadm;
 

@@ -1,11 +1,12 @@
 //! Selects the runner of a member.
 
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
 use super::bootstrap_guard;
 use super::interface::{Flags, Runner, RunnerKind};
-use crate::attrs::{self, typed::Names};
+use crate::attrs;
+use crate::attrs::typed::Names;
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::systemd::{self, Systemd};
 use crate::etcd::spec::flags::GUARD_URL;

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_engine::resource::Refusal;
-use quorate_engine::schema::{Attr, Schema};
+use quorate_engine::provider::Refusal;
+use quorate_engine::provider::schema::{Attr, Schema};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
 

@@ -12,14 +12,13 @@
 //! Manifests are compared semantically: a difference that would not restart the pod is no change.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::Refusal;
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::Refusal;
+use quorate_engine::provider::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
 
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
 use super::test_pod;
-use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Names};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::flags::EtcdMember;
@@ -27,10 +26,10 @@ use crate::etcd::spec::manifest::{self, MANIFEST_MODE};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle, Pod};
 use crate::etcd::wait;
 use crate::host::files;
-use crate::import_id;
 use crate::kube::pod::{ParsedPod, same_pod};
 use crate::kubelet::failure_log;
 use crate::transport::error::chain;
+use crate::{attrs, import_id};
 
 /// Runs a member as a static pod, which the kubelet starts and stops to match its manifest.
 #[derive(Debug, Default)]

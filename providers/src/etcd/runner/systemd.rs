@@ -19,8 +19,8 @@ use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::resource::Refusal;
-use quorate_engine::schema::Schema;
+use quorate_engine::provider::Refusal;
+use quorate_engine::provider::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step, UnitVerb};
 

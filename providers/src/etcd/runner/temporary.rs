@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 
 use super::Binaries;
 

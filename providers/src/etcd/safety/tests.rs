@@ -149,9 +149,7 @@ fn with_plan<T>(
         let configured = object.after.clone();
         (object.addr.clone(), ObservedMember { existing, configured, probe, ..Default::default() })
     });
-    let clusters = group_into_clusters(&members.collect::<BTreeMap<_, _>>(), &|addr| {
-        registry.membership(addr)
-    });
+    let clusters = group_into_clusters(&members.collect::<BTreeMap<_, _>>(), &registry);
     let block = member("a").addr.config();
     let scheduled = objects.iter().enumerate().map(|(index, object)| {
         let job = Some((Job::Object(index), &*object.steps)).filter(|(_, steps)| !steps.is_empty());

@@ -2,7 +2,7 @@
 //! always contains `lost+found`, which etcd ignores.
 
 use quorate_engine::diag::{Diagnostic, Obstacle};
-use quorate_engine::resource::Refusal;
+use quorate_engine::provider::Refusal;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::{Ask, Host, ListedFile, Op, Query, Reply, Step};
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
+use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::ObservedCluster;
-use quorate_engine::resource::Refusal;
 use quorate_engine::value::Value;
 
 use super::data_dir::Data;

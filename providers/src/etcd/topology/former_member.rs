@@ -1,13 +1,13 @@
 //! Finds out what is left of a member that was removed while its host was unreachable.
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::ClusterObject;
-use quorate_engine::lost_host::{Remains, has_returned};
-use quorate_engine::observe::join_all;
+use quorate_engine::observe::lost_hosts::has_returned;
+use quorate_engine::provider::Remains;
+use quorate_engine::provider::host_checks::ClusterObject;
 use quorate_engine::quorum::lineage::{ClusterRecord, DataOwner, owner_of_returned_data};
 use quorate_engine::quorum::{MemberIds, ProbeResult};
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Look, Query, Reply, WantContent};
+use quorate_engine::world::{Look, Query, Reply, WantContent, join_all};
 
 use super::exchange::{Ask, in_one_round_trip};
 use super::member_host::MemberHost;

@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::Target;
+use quorate_engine::provider::Registry;
 use quorate_engine::quorum::{ObservedMember, group_into_clusters};
-use quorate_engine::resource::Registry;
+use quorate_engine::scope::Target;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 
@@ -71,7 +71,7 @@ pub(crate) fn select(
     targets: &[Target],
 ) -> Result<ManagedCluster, Diagnostic> {
     let mut clusters: BTreeMap<String, Candidate> = BTreeMap::new();
-    for group in group_into_clusters(members, &|addr| registry.membership(addr)) {
+    for group in group_into_clusters(members, registry) {
         let outsiders = || members.keys().filter(|addr| !group.members.contains_key(addr));
         let names: BTreeSet<String> =
             group.members.keys().map(|addr| name(addr, outsiders())).collect();

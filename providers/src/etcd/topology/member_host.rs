@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::checks::ClusterObject;
+use quorate_engine::provider::Registry;
+use quorate_engine::provider::host_checks::ClusterObject;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::quorum::{ClusterId, MemberIdentity};
-use quorate_engine::resource::Registry;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Query};

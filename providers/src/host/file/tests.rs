@@ -1,6 +1,6 @@
 //! Tests the lifecycle of `host_file` on directory hosts.
 
-use quorate_engine::schema::Attr;
+use quorate_engine::provider::schema::Attr;
 use quorate_engine::value::Type;
 use quorate_engine::world::{Act as _, Look as _};
 
@@ -46,7 +46,7 @@ impl<R: Resource> Harness<R> {
     }
 
     fn propose(&self, config: &Value, prior: Option<&Value>) -> Value {
-        use quorate_engine::schema::Role;
+        use quorate_engine::provider::schema::Role;
         let attr = |attr: &Attr| {
             let given = config.attr(attr.name).cloned();
             let kept = || prior.and_then(|prior| prior.attr(attr.name)).cloned();

@@ -5,7 +5,7 @@
 //! configuration may follow.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Refusal};
+use quorate_engine::provider::{PlanRequest, Refusal};
 
 use crate::attrs;
 use crate::attrs::typed::Names;

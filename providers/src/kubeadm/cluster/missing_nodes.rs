@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::PlanRequest;
+use quorate_engine::provider::PlanRequest;
 use quorate_engine::value::Value;
 
 use super::{Captured, ControlPlaneAttrs, is_managed};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 

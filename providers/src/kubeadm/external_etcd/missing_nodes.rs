@@ -3,7 +3,7 @@
 //! Those that respond get the new endpoints. The state keeps the endpoints of the others, so the
 //! plan after their return restarts them too.
 
-use quorate_engine::resource::{PlanRequest, Refusal};
+use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
 use super::{Case, UsedEtcd};

@@ -3,7 +3,7 @@
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{PlanRequest, Planned, Refusal};
+use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 

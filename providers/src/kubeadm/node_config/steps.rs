@@ -14,7 +14,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::resource::{Refusal, Rollback};
+use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 
 use super::waits::{self, OnCrash};

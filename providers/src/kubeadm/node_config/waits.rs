@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use quorate_engine::resource::WaitStatus;
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::json;

@@ -16,13 +16,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::plan::{Goal, Plan};
-use quorate_engine::resource::{Env, Refusal};
-use quorate_engine::timeout::scaled;
+use quorate_engine::plan::Plan;
+use quorate_engine::provider::{Env, Refusal};
+use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-
-pub use command::{CommandFailure, FailureCause, SignCommand};
+use quorate_engine::world::timeout::scaled;
 
 use super::ca::{self, Ca};
 use super::profile::{self, Identity, Place};
@@ -35,6 +34,8 @@ use crate::tls::{
     SigningRequest, Template,
 };
 use crate::transport::error::chain;
+
+pub use command::{CommandFailure, FailureCause, SignCommand};
 
 /// The time that a command has for one certificate.
 const TIME_LIMIT: Duration = Duration::from_secs(60);

@@ -18,13 +18,14 @@ pub(super) mod start;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
-pub use self::formats::environment::parse_environment_file;
 use super::binary_cache::BinaryCache;
 use super::sh;
+
+pub use self::formats::environment::parse_environment_file;
 
 /// The preamble of every script, which sets the locale and `PATH`.
 pub(crate) const HEAD: &str = include_str!("head.sh");

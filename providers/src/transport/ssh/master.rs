@@ -16,8 +16,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openssh::Session;
-use quorate_engine::timeout::scaled;
 use quorate_engine::world::WorldError;
+use quorate_engine::world::timeout::scaled;
 use tempfile::TempDir;
 use tokio::process::Command;
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use openssh::{ForwardType, Session, Socket, Stdio};
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
 use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
@@ -18,7 +18,6 @@ use tokio::net::UnixStream;
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-pub(super) use self::master::configured_timeouts;
 use self::master::{Master, socket_dir};
 use super::connection::Connection;
 use super::error::{self, chain};
@@ -28,6 +27,8 @@ use super::machine::{Answers, LockHolder, Machine, Stream};
 use super::script::{Answer, Request, Scripts, arguments, inline_arguments};
 use super::shell::Shell;
 use super::{host_lock, sh};
+
+pub(super) use self::master::configured_timeouts;
 
 /// Retry delays in milliseconds for opening a session. sshd briefly still counts closed sessions.
 const PAUSES: [u64; 6] = [20, 50, 100, 200, 400, 800];

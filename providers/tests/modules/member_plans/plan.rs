@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::mpsc;
 
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::provider::schema::Role;
+use quorate_engine::provider::{PlanRequest, Planned, Refusal, Resource};
 use quorate_engine::quorum::{
     ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind, ObservedCluster,
     ObservedMember, ProbeResult, Rollout, group_into_clusters,
 };
-use quorate_engine::resource::{PlanRequest, Planned, Refusal, Resource};
-use quorate_engine::schema::Role;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::Step;
 use quorate_providers::etcd::{EtcdService, EtcdStaticPod};

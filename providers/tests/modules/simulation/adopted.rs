@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
-use quorate_engine::resource::Env as _;
+use quorate_engine::provider::Env as _;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::adopt::{Runner, RunningCluster, RunningMember, discover};
 

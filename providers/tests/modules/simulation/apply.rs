@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::apply::Outcome;
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep, Severity};
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::HostFault;
 use tokio::time::timeout;
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
-
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::HostFault;
 
 use super::Rng;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::plan::{Goal, PlanOptions};
+use quorate_engine::scope::{Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;

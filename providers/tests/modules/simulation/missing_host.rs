@@ -1,7 +1,8 @@
 //! Checks that a host that is off delays only itself: everything on the other hosts converges,
 //! unless the plan names a safety rule that holds it back.
 
-use quorate_engine::plan::{PlanOptions, UnreachableHost};
+use quorate_engine::plan::UnreachableHost;
+use quorate_engine::scope::PlanOptions;
 
 use super::Rng;
 use super::run::{ApplyStatus, FOREVER, MACHINES, Run};

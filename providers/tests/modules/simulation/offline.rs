@@ -1,7 +1,7 @@
 //! Checks that an offline plan equals the real one, whenever its assumptions hold.
 
 use quorate_engine::diag::Fault;
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 
 use super::Rng;
 use super::coverage::Situation;

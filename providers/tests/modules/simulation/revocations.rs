@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::NextStep;
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 
 use super::Rng;
 use super::coverage::Situation;

@@ -30,7 +30,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use quorate_engine::diag::NextStep;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_providers::transport::fake::HostFault;
 
 use super::desired::{AUTHORITIES, Desired, Layout, placement};

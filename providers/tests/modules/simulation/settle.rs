@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Argument, Help, Quorate};
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 
 use super::Rng;
 use super::coverage::Situation;

@@ -6,10 +6,10 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{
     Change, DeleteReason, Drift, OutputChange, Plan, PlannedObject, ReplaceOrder, ReplaceReason,
 };
+use quorate_engine::provider::Planned;
 use quorate_engine::quorum::{
     ChangePhase, ChangeRef, Cluster, Member, MemberChange, MemberChangeKind, Rollout,
 };
-use quorate_engine::resource::Planned;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Step, UnitVerb};
 

@@ -11,9 +11,9 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::resource::{Env, Registry};
+use quorate_engine::provider::{Env, Registry};
 use quorate_engine::state::State;
-use quorate_engine::timeout::scaled;
+use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{
     Content, Expect, Host, Look, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
 };

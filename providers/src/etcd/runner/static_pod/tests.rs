@@ -1,13 +1,12 @@
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use std::collections::BTreeMap;
-
 use quorate_engine::addr::InstanceAddr;
+use quorate_engine::provider::{DestroyRequest, Planned, Resource as _, Seen, WaitStatus};
 use quorate_engine::quorum::{
     Cluster, ClusterCondition, Member, MemberChangeKind, MemberView, ObservedCluster,
     ObservedMember as Known, ProbeResult,
 };
-use quorate_engine::resource::{DestroyRequest, Planned, Resource as _, Seen, WaitStatus};
 use quorate_engine::value::{Text, Type};
 
 use super::*;
@@ -376,7 +375,7 @@ fn refuses_unmanaged_data_and_manifests() {
     let case = PlanCase::of(&config).proposed(&proposed);
     let found = seen(&proposed, Reply::Absent, directory(1));
     let service = ObservedCluster::default();
-    let request = quorate_engine::resource::PlanRequest {
+    let request = quorate_engine::provider::PlanRequest {
         cluster: Some(&service),
         ..case.found(&found).request()
     };

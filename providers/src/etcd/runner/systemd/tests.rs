@@ -1,5 +1,5 @@
+use quorate_engine::provider::{DestroyRequest, Resource as _, Seen};
 use quorate_engine::quorum::{Cluster, ClusterCondition, Member, ObservedCluster};
-use quorate_engine::resource::{DestroyRequest, Resource as _, Seen};
 use quorate_engine::value::Type;
 use quorate_engine::world::UnitReply;
 

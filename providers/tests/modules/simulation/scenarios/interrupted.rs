@@ -400,7 +400,7 @@ async fn members_dropped_during_a_blocked_bootstrap_form_no_cluster() {
                 run.desired.members = [1, 4].map(|n| (format!("m{n}"), placement(n))).into();
                 let kind = if run.desired.is_systemd { "etcd_service" } else { "etcd_static_pod" };
                 let dropped = format!("module.etcd.{kind}.member[\"m0\"]").parse().unwrap();
-                let extent = quorate_engine::plan::Extent::Except(vec![dropped]);
+                let extent = quorate_engine::scope::Extent::Except(vec![dropped]);
                 let partial = PlanOptions { extent, ..PlanOptions::default() };
                 super::assert_refused(run, partial, "Dropped initial member").await?;
                 run.apply(PlanOptions::default(), FOREVER).await?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_providers::etcd::simulation::SwappedField;
 
 use super::super::run::{ApplyStatus, FOREVER};

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::plan::PlanOptions;
+use quorate_engine::scope::PlanOptions;
 use quorate_engine::world::Op;
 
 use super::super::desired::{BadBinary, Desired, Layout, RELEASES, placement};

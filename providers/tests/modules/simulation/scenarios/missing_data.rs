@@ -1,7 +1,7 @@
 //! Regression scenarios in which members have no data, or only seem to have none.
 
 use quorate_engine::diag::NextStep;
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 
 use super::super::desired::Desired;
 use super::super::outages::Outage;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::plan::{Extent, Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::value::Value;
 use quorate_engine::world::Op;
 use quorate_providers::etcd::rolling::Request;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::apply::check_unchanged;
-use quorate_engine::plan::PlanOptions;
 use quorate_engine::quorum::{ObservedMember, ProbeResult};
+use quorate_engine::scope::PlanOptions;
 use tokio::time::Instant;
 
 use super::super::apply::Plan;

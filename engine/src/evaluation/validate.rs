@@ -1,0 +1,53 @@
+//! Finds the configuration errors that can be detected without hosts, state or variable values.
+
+use crate::config::{Config, Repetition};
+use crate::config_graph::build;
+use crate::diag::{Diagnostics, Reported};
+use crate::evaluation::{Configured, EvalMode, Evaluator, Inputs, InstanceAt, InstanceHandler};
+use crate::provider::Registry;
+use crate::value::{Text, Value};
+
+/// Returns an unknown value of the right type for each variable of the root module.
+pub fn unknown_variables(config: &Config) -> impl Iterator<Item = (Text, Value)> {
+    let root = config.modules.get(&crate::addr::ModulePath::default());
+    let variables = root.into_iter().flat_map(|module| &module.variables);
+    variables.map(|(name, variable)| {
+        let ty = variable.ty.plain();
+        let value =
+            if variable.nullable { Value::unknown(ty) } else { Value::unknown_not_null(ty) };
+        (name.clone(), value.sensitive_if(variable.sensitive))
+    })
+}
+
+/// Evaluates everything once. If a block's instances are unknown, one placeholder represents them.
+/// Values that depend on an error become unknown, so each error is reported once.
+pub fn validate(inputs: &Inputs, diagnostics: &mut Diagnostics) -> Result<(), Reported> {
+    let before = diagnostics.len();
+    let config_graph = build(&inputs.config, diagnostics)?;
+    let mut evaluator = Evaluator::new(inputs, &config_graph, EvalMode::Types);
+    evaluator.run(&mut PlaceholderValues { registry: &inputs.registry }, diagnostics);
+    diagnostics.reported_since(before)
+}
+
+/// Derives the value of each object from its configuration and its type.
+struct PlaceholderValues<'a> {
+    registry: &'a Registry,
+}
+
+impl InstanceHandler for PlaceholderValues<'_> {
+    fn decide(
+        &mut self,
+        at: &InstanceAt<'_>,
+        configured: &Configured,
+        _: &mut Diagnostics,
+    ) -> Result<(Value, bool), Reported> {
+        let schema = self.registry.schema(at.addr.block.mode, &at.addr.block.kind);
+        let value = match (&at.block.repetition, schema) {
+            (Repetition::Count(_) | Repetition::ForEach(_), Some(schema)) => {
+                Value::unknown_not_null(schema.ty().plain())
+            }
+            _ => configured.typed.clone(),
+        };
+        Ok((value, true))
+    }
+}
