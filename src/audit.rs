@@ -7,7 +7,7 @@ use quorate_engine::config::Settings;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State, peek};
 use quorate_engine::world::Host;
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 
 use crate::context::{Context, Stop};
 use crate::exit::Exit;

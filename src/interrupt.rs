@@ -10,7 +10,7 @@ use std::task::Poll;
 use quorate_engine::apply::Stop;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::Lease;
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;

@@ -25,14 +25,14 @@ use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{Backend, Holder, Lease, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
-use quorate_providers::etcd::backup::bucket::Bucket;
+use quorate_operations::backup::bucket::Bucket;
+use quorate_operations::restore;
 use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
-use quorate_providers::etcd::restore;
 use quorate_providers::modules::builtin_modules;
 use quorate_providers::pki::{PkiCertificate, Signers, dropped_serials, unknown_serials};
 use quorate_providers::service_clients::ServiceClients;
-use quorate_providers::transport::Hosts;
-use quorate_providers::transport::login::Login;
+use quorate_transport::Hosts;
+use quorate_transport::login::Login;
 use tokio::sync::watch;
 
 use crate::args::{VariableArgs, WorkArgs};
@@ -84,7 +84,7 @@ pub struct PlanResult {
 
 /// Returns all available resource types and data sources.
 pub fn registry() -> Registry {
-    let mut registry = quorate_providers::registry::registry();
+    let mut registry = quorate_operations::registry();
     quorate_engine::provider::terraform_data::register(&mut registry);
     registry
 }

@@ -10,10 +10,10 @@ use quorate_engine::config::{Settings, UnsealMethods};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::plan::OfflinePlan;
 use quorate_engine::world::WorldError;
-use quorate_providers::etcd::backup::bucket::Bucket;
+use quorate_operations::backup::bucket::Bucket;
 use quorate_providers::etcd::release::LOCK_FILE;
-use quorate_providers::transport::connection::{Connection, Transport};
-use quorate_providers::transport::error;
+use quorate_transport::connection::{Connection, Transport};
+use quorate_transport::error;
 
 use crate::environment::Environment;
 use crate::text::shell_word;

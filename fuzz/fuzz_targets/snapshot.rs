@@ -8,17 +8,17 @@
 #![no_main]
 #![allow(dead_code)]
 
-#[path = "../../providers/src/etcd/backup/snapshot_file/bolt.rs"]
+#[path = "../../operations/src/backup/snapshot_file/bolt.rs"]
 mod bolt;
-#[path = "../../providers/src/etcd/contents/difference.rs"]
+#[path = "../../operations/src/contents/difference.rs"]
 mod difference;
-#[path = "../../providers/src/etcd/contents/group.rs"]
+#[path = "../../operations/src/contents/group.rs"]
 mod group;
-#[path = "../../providers/src/etcd/contents/key.rs"]
+#[path = "../../operations/src/contents/key.rs"]
 mod key;
-#[path = "../../providers/src/etcd/backup/snapshot_file/mvcc.rs"]
+#[path = "../../operations/src/backup/snapshot_file/mvcc.rs"]
 mod mvcc;
-#[path = "../../providers/src/etcd/contents/usage.rs"]
+#[path = "../../operations/src/contents/usage.rs"]
 mod usage;
 
 use std::io::{self, Read as _};

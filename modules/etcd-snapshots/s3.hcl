@@ -12,7 +12,7 @@ locals {
   buckets  = var.s3 == null ? [] : [var.s3]
   packages = flatten([for s3 in local.buckets : s3.packages == null ? ["age", "rclone"] : s3.packages])
 
-  # Objects are named etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age, which providers/src/etcd/backup
+  # Objects are named etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age, which operations/src/backup
   # relies on. "<3>" marks a line as an error in the journal, so that a failed apply quotes it.
   upload = join("", [for s3 in local.buckets : <<-EOT
 

@@ -8,7 +8,7 @@ use quorate_engine::advice::{Argument, Help, Quorate, help};
 pub const REPAIR_GUIDE: &str = "docs/repair-before-adoption.md";
 
 /// The advice to upgrade a cluster without a state.
-pub(crate) fn upgrade_by_hand() -> Help {
+pub fn upgrade_by_hand() -> Help {
     help!(
         "Upgrade the members one at a time, and skip no minor version. After `{}`, Quorate can do \
          that.",
@@ -163,7 +163,7 @@ impl Advice {
 }
 
 /// Ends a sentence that advises rebuilding a member: with the command, if it is in the state.
-pub(crate) fn rebuild_command(member: Option<&InstanceAddr>) -> Help {
+pub fn rebuild_command(member: Option<&InstanceAddr>) -> Help {
     let Some(addr) = member else { return ".".into() };
     help!(":\n  {}", Quorate::Apply.with(Argument::Replace(addr.to_string())))
 }

@@ -1,10 +1,18 @@
-//! Quorate's resource types, host transports, state backends and etcd client.
+//! Quorate's resource types, PKI, state backends and etcd client.
+//!
+//! | Core resource | Type | Module |
+//! |---|---|---|
+//! | CA | `pki_ca` | [`pki`] |
+//! | Member certificate | `pki_certificate` | [`pki`] |
+//! | Kubelet drop-in | `kubelet_dropin` | [`kubelet`] |
+//! | Static pod | `etcd_static_pod` | [`etcd`] |
+//! | Control plane configuration | `kubeadm_external_etcd` | [`kubeadm`] |
 
 #![warn(missing_docs)]
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 pub mod advice;
-mod attrs;
+pub mod attrs;
 pub mod backend;
 pub mod builtin_block;
 pub mod etcd;
@@ -18,7 +26,7 @@ pub mod lint;
 pub mod modules;
 pub mod pki;
 pub mod registry;
-mod releases;
+pub mod releases;
 mod rules;
 pub mod seal;
 pub mod service_clients;
@@ -26,5 +34,4 @@ pub mod service_clients;
 #[path = "../testing/resources.rs"]
 mod testing;
 pub mod tls;
-pub mod transport;
 pub mod units;

@@ -63,7 +63,7 @@ pub(crate) fn warnings(findings: &[Finding]) -> Result<Vec<Diagnostic>, Refusal>
 }
 
 /// Converts a finding to a diagnostic.
-pub(crate) fn diagnostic(finding: &Finding) -> Diagnostic {
+pub fn diagnostic(finding: &Finding) -> Diagnostic {
     let Finding { severity, summary, detail, help, .. } = finding.clone();
     Diagnostic { severity, help, ..Diagnostic::error(summary, detail) }
 }

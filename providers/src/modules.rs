@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use quorate_engine::value::Value;
 
-use crate::etcd::adopt::Runner;
 use crate::kube::version::KubernetesVersion;
 
 /// The files of one module: name and text.
@@ -87,6 +86,15 @@ pub const DESCRIPTIONS: [(&str, &str, &str); 5] = [
          packages, and a container runtime."
     ),
 ];
+
+/// The supervisor that runs a cluster's members.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Runner {
+    /// The kubelet runs the members as static pods.
+    Kubelet,
+    /// systemd runs the members as services.
+    Systemd,
+}
 
 impl Runner {
     /// Returns the `source` of the module for this runner.

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use quorate_engine::provider::Registry;
 
-use crate::etcd::health::report::PlanChecks;
 use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
@@ -13,8 +12,9 @@ use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNo
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
-/// Lists every resource type and data source type.
-pub fn registry() -> Registry {
+/// Lists every resource type and data source type, with the verifier. Commands use
+/// `quorate_operations::registry`, which adds the checks that query hosts.
+pub fn resource_types() -> Registry {
     let mut registry = Registry::default();
     registry
         .data_source(Arc::new(host::data::HostData))
@@ -36,7 +36,6 @@ pub fn registry() -> Registry {
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
-        .checks(Arc::new(PlanChecks))
         .verifier(verify, safeguards);
     registry
 }
@@ -47,7 +46,7 @@ mod tests {
 
     #[test]
     fn attributes_are_unique_and_documented() {
-        let registry = registry();
+        let registry = resource_types();
         for kind in registry.resource_kinds() {
             let schema = registry.find_resource(kind).unwrap().schema();
             let mut names: Vec<_> = schema.attrs.iter().map(|attr| attr.name).collect();

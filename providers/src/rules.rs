@@ -3,36 +3,13 @@
 //! [`Attr::validated_by`]: quorate_engine::provider::schema::Attr::validated_by
 
 use quorate_engine::value::Value;
+use quorate_transport::account;
+use quorate_transport::path::objection;
 
 /// Validates a path on a host.
 pub fn no_path(value: &Value) -> Option<String> {
     let path = value.as_str()?;
     objection(path).map(|objection| format!("`{path}` is not a valid host path: {objection}"))
-}
-
-/// Returns the reason why a path is invalid, or `None` if it is valid.
-///
-/// Rejects `..`, empty components, control characters and backslashes. They are not needed on a
-/// host, and could confuse tools that print one path per line.
-pub fn objection(path: &str) -> Option<&'static str> {
-    let Some(relative) = path.strip_prefix('/') else {
-        return Some("it is not absolute");
-    };
-    if relative.is_empty() {
-        return Some("it is the root directory");
-    }
-    if path.len() > 3000 {
-        return Some("it is too long");
-    }
-    if path.chars().any(|c| c.is_control() || c == '\\') {
-        return Some("it contains a control character or a backslash");
-    }
-    relative.split('/').find_map(|part| match part {
-        "" => Some("it has an empty component"),
-        "." | ".." => Some("it has a `.` or `..` component"),
-        part if part.len() > 240 => Some("one of its components is too long"),
-        _ => None,
-    })
 }
 
 /// Validates a path for a systemd unit file, where words are split and `%` and `$` expanded.
@@ -77,10 +54,8 @@ pub fn octal(text: &str) -> Option<u32> {
 
 /// Validates a user or group.
 pub fn no_account(value: &Value) -> Option<String> {
-    let name = value.as_str()?;
-    let odd = |c: char| !(c.is_ascii_alphanumeric() || "_.-$@".contains(c));
-    let is_odd = name.is_empty() || name.starts_with('-') || name.contains(odd);
-    is_odd.then(|| format!("`{name}` is not a valid user or group name or ID"))
+    let name = value.as_str().filter(|name| !account::is_valid_name(name))?;
+    Some(format!("`{name}` is not a valid user or group name or ID"))
 }
 
 /// Validates the name of a systemd unit.
@@ -183,7 +158,7 @@ mod tests {
     /// Ensures that new resource types validate their paths before a host is queried.
     #[test]
     fn every_path_of_every_type_is_checked() {
-        let registry = crate::registry::registry();
+        let registry = crate::registry::resource_types();
         for kind in registry.resource_kinds() {
             let schema = registry.find_resource(kind).unwrap().schema();
             let is_path =

@@ -150,7 +150,7 @@ impl Unsealer {
     }
 
     /// Decrypts a stream in age's binary format. Reading fails where it is truncated or modified.
-    pub(crate) fn decrypt<R: io::BufRead>(&self, input: R) -> Result<impl io::Read, UnsealError> {
+    pub fn decrypt<R: io::BufRead>(&self, input: R) -> Result<impl io::Read, UnsealError> {
         self.open(Decryptor::new_buffered(input).map_err(|_| UnsealError::Corrupt)?)
     }
 

@@ -1,12 +1,12 @@
 //! The clients for services that are called from hosts: etcd and the Kubernetes API server.
 
 use quorate_engine::world::{Reply, WorldError};
+use quorate_transport::services::{Caller, ServiceApi};
 use serde::Deserialize as _;
 use serde_json::Value as Json;
 
 use crate::etcd_api::client::EtcdClient;
 use crate::kubeadm::ApiServerCall;
-use crate::transport::services::{Caller, ServiceApi};
 
 /// Dispatches each request to the matching client.
 #[derive(Debug)]

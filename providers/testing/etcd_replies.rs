@@ -12,17 +12,18 @@ fn reply(message: &impl Message) -> Reply {
 }
 
 /// Returns an error status.
-pub(crate) fn rejected(code: Code, message: &str) -> Reply {
+pub fn rejected(code: Code, message: &str) -> Reply {
     Reply::Rejected { code: code.into(), message: message.to_owned(), user: String::new() }
 }
 
 impl Header {
-    pub(crate) fn new(cluster_id: &str, member_id: &str, revision: u64) -> Header {
+    /// Returns the header of a response, from hexadecimal IDs.
+    pub fn new(cluster_id: &str, member_id: &str, revision: u64) -> Header {
         Header { cluster_id: cluster_id.into(), member_id: member_id.into(), revision }
     }
 
     /// Returns the response to a read.
-    pub(crate) fn reply(&self) -> Reply {
+    pub fn reply(&self) -> Reply {
         reply(&pb::RangeResponse { header: self.encode(), count: 0 })
     }
 
@@ -37,7 +38,7 @@ impl Header {
 
 impl Status {
     /// Returns the status of a member with an empty database and no errors.
-    pub(crate) fn new(header: Header, leader: Option<&str>, version: &str) -> Status {
+    pub fn new(header: Header, leader: Option<&str>, version: &str) -> Status {
         Status {
             header,
             leader: leader.map(Into::into),
@@ -51,7 +52,8 @@ impl Status {
         }
     }
 
-    pub(crate) fn reply(self) -> Reply {
+    /// Returns the status as etcd sends it.
+    pub fn reply(self) -> Reply {
         reply(&pb::StatusResponse {
             header: self.header.encode(),
             version: self.version,
@@ -67,7 +69,8 @@ impl Status {
 }
 
 impl MemberList {
-    pub(crate) fn reply(self) -> Reply {
+    /// Returns the member list as etcd sends it.
+    pub fn reply(self) -> Reply {
         let encode = |member: ListedMember| pb::MemberMessage {
             id: numeric_id(&member.id),
             name: member.name,

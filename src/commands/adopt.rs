@@ -5,13 +5,12 @@ use std::path::Path;
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_providers::etcd::adopt::{RunningCluster, discover};
+use quorate_operations::adopt::{RunningCluster, discover};
 
-use super::init;
 use super::initial_configuration::{common_user, create_file};
 use super::migrate::InitArgs;
 use super::status::ssh_host;
-use super::{adopted_configuration, adoption_check};
+use super::{adopted_configuration, adoption_check, init};
 use crate::context::{Context, Stop};
 use crate::exit::Exit;
 use crate::identity::now;

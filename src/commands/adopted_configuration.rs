@@ -4,7 +4,7 @@ use quorate_engine::addr::quoted;
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
 use quorate_engine::value::Value;
-use quorate_providers::etcd::adopt::{Imports, RunningCluster, TrustedCa};
+use quorate_operations::adopt::{Imports, RunningCluster, TrustedCa};
 
 /// The name and content of each file.
 pub type Files = Vec<(String, String)>;

@@ -10,11 +10,9 @@ use quorate_engine::provider::{IssuedCertificate, Issuer, RemovedCa};
 use quorate_engine::scope::Target;
 use quorate_engine::state::{Entry, LockedState, State};
 use quorate_engine::suggest::did_you_mean;
-use quorate_providers::etcd::clients::{
-    ClientName, certificate_status, endpoints, issue, trusted_cas,
-};
+use quorate_operations::clients::{ClientName, certificate_status, endpoints, issue, trusted_cas};
+use quorate_operations::health::report::report_on_nodes;
 use quorate_providers::etcd::find_cluster;
-use quorate_providers::etcd::health::report::report_on_nodes;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde_json::json;
 

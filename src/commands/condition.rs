@@ -13,10 +13,10 @@ use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
 use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Host, WorldError};
-use quorate_providers::etcd::health::report::report_on_nodes;
-use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_operations::health::report::report_on_nodes;
+use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::kubeadm::status::Kubernetes;
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 
 use crate::identity::now;
 use crate::interrupt::Interrupts;
@@ -193,7 +193,7 @@ pub fn write(page: &mut Page<'_>, lines: &[Help]) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use quorate_engine::world::FailureEffect;
-    use quorate_providers::etcd::health::status::MemberStatus;
+    use quorate_operations::health::status::MemberStatus;
 
     use super::*;
 

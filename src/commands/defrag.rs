@@ -2,12 +2,13 @@
 
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
-use quorate_engine::apply::{Halt, Stop::Finish};
+use quorate_engine::apply::Halt;
+use quorate_engine::apply::Stop::Finish;
 use quorate_engine::world::{Host, Step};
-use quorate_providers::etcd::defrag;
-use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_operations::defrag;
+use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd_api::alarm::Alarm;
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 
 use super::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
 use super::maintenance::{begin, printer};

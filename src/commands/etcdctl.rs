@@ -11,9 +11,9 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::scope::Target;
 use quorate_engine::world::{Look as _, Query};
-use quorate_providers::etcd::clients::etcdctl_script;
+use quorate_operations::clients::etcdctl_script;
 use quorate_providers::etcd::{KnownMember, find_cluster};
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 use zeroize::Zeroizing;
 
 use super::snapshot;

@@ -12,10 +12,9 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
-use quorate_providers::etcd::adopt::Runner;
-use quorate_providers::etcd::health::preflight;
+use quorate_operations::health::preflight;
 use quorate_providers::etcd::release::DEFAULT_VERSION;
-use quorate_providers::modules::runner_for;
+use quorate_providers::modules::{Runner, runner_for};
 
 use super::initial_kubernetes::KubernetesArgs;
 use super::status::ssh_host;

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use clap::Args as ClapArgs;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, join_all};
-use quorate_providers::etcd::health::new_nodes;
+use quorate_operations::health::new_nodes;
 
 use super::initial_configuration::{MemberArg, quoted};
 use super::status::ssh_host;

@@ -6,7 +6,7 @@ use clap::{Args as ClapArgs, Subcommand};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
-use quorate_providers::etcd::health::diagnosis::age;
+use quorate_operations::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
 use crate::context::{Context, Stop};

@@ -6,8 +6,8 @@ use std::io::Write as _;
 use quorate_engine::apply::{Progress, StepRunner};
 use quorate_engine::state::LockedState;
 use quorate_engine::world::{Act as _, Host};
-use quorate_providers::etcd::rolling::WAITS;
-use quorate_providers::transport::Hosts;
+use quorate_operations::rolling::WAITS;
+use quorate_transport::Hosts;
 
 use crate::context::{Context, Stop};
 use crate::identity::now;

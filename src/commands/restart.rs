@@ -1,5 +1,5 @@
 //! The commands `quorate restart` and `quorate reboot`: their flags and output. The sequence is in
-//! [`quorate_providers::etcd::rolling`].
+//! [`quorate_operations::rolling`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,9 +10,9 @@ use quorate_engine::apply::{Progress, Stop as StopSignal};
 use quorate_engine::plan::Safeguards;
 use quorate_engine::provider::host_checks::Checks as _;
 use quorate_engine::scope::Target;
+use quorate_operations::health::report::PlanChecks;
+use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 use quorate_providers::etcd::find_cluster;
-use quorate_providers::etcd::health::report::PlanChecks;
-use quorate_providers::etcd::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 
 use super::condition::{self, Condition, SECOND_QUERY_AFTER};
 use super::maintenance::{begin, printer};

@@ -1,5 +1,5 @@
 //! The command `quorate restore`: its flags, prompts and local files. The sequence is in
-//! [`quorate_providers::etcd::restore`].
+//! [`quorate_operations::restore`].
 
 mod messages;
 
@@ -17,16 +17,16 @@ use quorate_engine::scope::{PlanOptions, Target, configured_values};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
-use quorate_providers::etcd::KnownMember;
-use quorate_providers::etcd::backup::bucket::Bucket;
-use quorate_providers::etcd::backup::dating::Dating;
-use quorate_providers::etcd::backup::save;
-use quorate_providers::etcd::backup::snapshot_file::{Snapshot, remote};
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::restore::{
+use quorate_operations::backup::bucket::Bucket;
+use quorate_operations::backup::dating::Dating;
+use quorate_operations::backup::save;
+use quorate_operations::backup::snapshot_file::{Snapshot, remote};
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::restore::{
     ClusterToRestore, Operator, Proposal, Request, Restoring, Survey,
 };
-use quorate_providers::transport::local::local_file;
+use quorate_providers::etcd::KnownMember;
+use quorate_transport::local::local_file;
 
 use super::apply::{Work, finish};
 use super::reporter::Reporter;
@@ -352,7 +352,7 @@ impl Operator for Terminal<'_> {
         let name = format!("former-{}.db", stamp(self.work.session.inputs.now));
         let path = Path::new(WORKING_DIR).join(name);
         std::fs::create_dir_all(WORKING_DIR)?;
-        save::save(&self.work.session.hosts, &member.source(), &path, ticker()).await?;
+        save::save(&self.work.session.hosts, &save::Source::of(member), &path, ticker()).await?;
         Ok(self.context.ui.line(format_args!("  saved {} from {}", path.display(), member.name))?)
     }
 }

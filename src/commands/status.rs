@@ -8,14 +8,13 @@ use quorate_engine::diag::{Diagnostic, ErrorKind, Severity};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-
-use quorate_providers::etcd::clients::newest_certificates;
-use quorate_providers::etcd::health::checks::Finding;
-use quorate_providers::etcd::health::diagnosis::recently_started;
-use quorate_providers::etcd::health::report::{Report, Request, report};
-use quorate_providers::etcd::health::status::{ClusterStatus, MemberHost};
+use quorate_operations::clients::newest_certificates;
+use quorate_operations::health::checks::Finding;
+use quorate_operations::health::diagnosis::recently_started;
+use quorate_operations::health::report::{Report, Request, report};
+use quorate_operations::health::status::{ClusterStatus, MemberHost};
 use quorate_providers::kubeadm::status::Kubernetes;
-use quorate_providers::transport::connection::{Connection, Transport};
+use quorate_transport::connection::{Connection, Transport};
 use serde_json::{Value as Json, json};
 
 use crate::args::duration;

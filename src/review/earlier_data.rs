@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::provider::host_checks::EarlierData;
-use quorate_providers::etcd::backup::snapshot_file::timestamp_in_name;
+use quorate_operations::backup::snapshot_file::timestamp_in_name;
 
 use crate::invocation::Invocation;
 use crate::text::count;

@@ -6,7 +6,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::provider::Registry;
 use quorate_engine::provider::schema::{Attr, Schema};
 
-static REGISTRY: LazyLock<Registry> = LazyLock::new(quorate_providers::registry::registry);
+static REGISTRY: LazyLock<Registry> = LazyLock::new(quorate_operations::registry);
 
 /// Returns the schema of a resource type, or `None` for types that exist only in the state.
 pub fn schema(kind: &str) -> Option<&'static Schema> {

@@ -11,7 +11,7 @@ use quorate_engine::scope::Extent;
 use quorate_engine::state::RecipientChange;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-use quorate_providers::etcd::clients::locked_out;
+use quorate_operations::clients::locked_out;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes};

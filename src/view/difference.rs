@@ -2,10 +2,9 @@
 
 use std::io;
 
-use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
-use quorate_providers::etcd::contents::difference::{Change, ChangedKey, Counts, Difference};
-
 use quorate_engine::advice::{Quorate, help};
+use quorate_operations::backup::snapshot_file::OpenSnapshot;
+use quorate_operations::contents::difference::{Change, ChangedKey, Counts, Difference};
 
 use super::page::{Page, Tone};
 use super::usage::{describe, group_name};

@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use quorate_providers::etcd::contents::namespace::{NamespaceExport, ObjectCounts, Omission};
-use quorate_providers::etcd::contents::prefix::PrefixExport;
+use quorate_operations::contents::namespace::{NamespaceExport, ObjectCounts, Omission};
+use quorate_operations::contents::prefix::PrefixExport;
 
 use crate::review::Field;
 use crate::text::{count, shell_word};

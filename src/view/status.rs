@@ -4,9 +4,9 @@ use std::io;
 
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::quorum::majority;
+use quorate_operations::health::diagnosis::age;
+use quorate_operations::health::status::{ClusterStatus, MemberStatus};
 use quorate_providers::advice::REPAIR_GUIDE;
-use quorate_providers::etcd::health::diagnosis::age;
-use quorate_providers::etcd::health::status::{ClusterStatus, MemberStatus};
 use quorate_providers::units::size;
 
 use crate::review::rollout::{health, tolerates};
@@ -266,7 +266,7 @@ pub fn aligned<const N: usize>(titles: [&str; N], rows: &[[String; N]]) -> Vec<S
 
 #[cfg(test)]
 mod tests {
-    use quorate_providers::etcd::health::status::Expiry;
+    use quorate_operations::health::status::Expiry;
     use quorate_providers::etcd_api::alarm::Alarm;
 
     use super::*;

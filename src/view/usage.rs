@@ -4,12 +4,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::io;
 
-use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
-use quorate_providers::etcd::contents::group::Group;
-use quorate_providers::etcd::contents::usage::{Cause, KeyUsage, Totals, Usage};
-use serde_json::{Value as Json, json};
-
 use quorate_engine::advice::{Quorate, help};
+use quorate_operations::backup::snapshot_file::OpenSnapshot;
+use quorate_operations::contents::group::Group;
+use quorate_operations::contents::usage::{Cause, KeyUsage, Totals, Usage};
+use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
 use crate::invocation::Invocation;

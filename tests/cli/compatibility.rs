@@ -3,10 +3,10 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_providers::etcd::backup::download;
-use quorate_providers::etcd::backup::snapshot_file::Snapshot;
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::registry::registry;
+use quorate_operations::backup::download;
+use quorate_operations::backup::snapshot_file::Snapshot;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::registry;
 use quorate_providers::seal::Unsealer;
 
 use super::saved::{path, succeeds};

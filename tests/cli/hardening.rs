@@ -17,7 +17,7 @@ pub const CLUSTER: &str = r#"module "etcd" {
 }
 "#;
 pub const SNAPSHOT: &[u8] =
-    include_bytes!("../../providers/src/etcd/backup/snapshot_file/testdata/150-keys.db");
+    include_bytes!("../../operations/src/backup/snapshot_file/testdata/150-keys.db");
 
 #[test]
 fn file_that_replaced_a_certificate_is_not_saved_in_the_plan() {

@@ -95,7 +95,7 @@ fn assert_no_leak(workspace: &Workspace, secret: &str) -> String {
 
 #[test]
 fn secret_in_any_attribute_of_any_schema_is_rejected_or_hidden() {
-    let mut registry = quorate_providers::registry::registry();
+    let mut registry = quorate_operations::registry();
     quorate_engine::provider::terraform_data::register(&mut registry);
     let resources = registry.resource_kinds().map(|kind| ("resource", Mode::Managed, kind));
     let kinds = resources.chain(registry.data_kinds().map(|kind| ("data", Mode::Data, kind)));

@@ -5,9 +5,9 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use quorate_engine::world::Reply;
-use quorate_providers::etcd::simulation::unknown_user_denials;
-use quorate_providers::transport::Hosts;
-use quorate_providers::transport::connection::{Connection, Transport};
+use quorate_simulator::unknown_user_denials;
+use quorate_transport::Hosts;
+use quorate_transport::connection::{Connection, Transport};
 
 use crate::clients::assert_etcdctl_is_transparent;
 use crate::cluster::{Client, combined_output};

@@ -43,7 +43,7 @@ fn log_query_returns_the_newest_lines_or_the_last_run() {
         );
     };
     let logs = |seconds: &str| {
-        let script = include_str!("../../providers/src/transport/script/ask.sh");
+        let script = include_str!("../../transport/src/script/ask.sh");
         let query =
             format!("logs 0 t.service '' '{seconds}' | cut -d ' ' -f 3 | cut -c 2- | base64 -d");
         lab::on("h1", &format!("set +eu; NL='\n'\n{{\n{script}\n}} >/dev/null\n{query}"))

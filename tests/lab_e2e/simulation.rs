@@ -5,7 +5,7 @@
 //! responses and clock changes, so individual results may differ. It must still end with one
 //! cluster and an empty plan.
 
-#[path = "../../providers/tests/modules/simulation/script.rs"]
+#[path = "../../simulator/tests/modules/simulation/script.rs"]
 mod script;
 
 use std::fs;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Child, Stdio};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use quorate_providers::etcd::contents::key::escaped;
+use quorate_operations::contents::key::escaped;
 use serde_json::Value as Json;
 
 use crate::kubernetes::until;

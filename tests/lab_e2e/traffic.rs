@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use quorate_engine::world::Reply;
-use quorate_providers::transport::Hosts;
-use quorate_providers::transport::connection::{self, Transport};
+use quorate_transport::Hosts;
+use quorate_transport::connection::{self, Transport};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 use tokio::runtime::{Builder, Runtime};
 

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod cases;
-#[path = "../../providers/tests/modules/cluster.rs"]
+#[path = "../../simulator/tests/modules/cluster.rs"]
 mod cluster;
 mod module;
 mod running;

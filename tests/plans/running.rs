@@ -24,12 +24,12 @@ use quorate_engine::provider::{Env, terraform_data};
 use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{FileStore, Holder, LockedState};
-use quorate_providers::etcd::simulation::Simulation;
+use quorate_operations::registry;
 use quorate_providers::modules::builtin_modules;
-use quorate_providers::registry::registry;
 use quorate_providers::seal::{Sealer, Unsealer, generate_identity};
-use quorate_providers::transport::Hosts;
-use quorate_providers::transport::fake::{Fake, HostFault};
+use quorate_simulator::{Simulation, fake_hosts};
+use quorate_transport::Hosts;
+use quorate_transport::fake::{Fake, HostFault};
 use zeroize::Zeroizing;
 
 use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
@@ -84,7 +84,7 @@ impl SimulatedCluster {
         SimulatedCluster {
             dir: tempfile::tempdir().unwrap(),
             env: Arc::new(env),
-            hosts: Arc::new(Hosts::with_fakes(all)),
+            hosts: Arc::new(fake_hosts(all)),
             fakes,
             simulation,
         }

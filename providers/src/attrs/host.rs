@@ -6,10 +6,10 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::Host;
+use quorate_transport::connection::{Transport, connection_type};
 
 use super::text;
 use super::typed::{Attribute, itself};
-use crate::transport::connection::{Transport, connection_type};
 
 /// The host of an object.
 #[derive(Clone, Debug, PartialEq)]

@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
 use quorate_engine::world::timeout::scaled;
+use quorate_transport::error::chain;
 use reqwest::header::RETRY_AFTER;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 
 use super::backend_settings::{SettingError, Settings, invalid_setting};
 use super::worker::Worker;
-use crate::transport::error::chain;
 
 /// The maximum size of a response body, in bytes.
 const LIMIT: usize = 1 << 30;

@@ -15,10 +15,10 @@ use object_store::{
     RetryConfig, UpdateVersion,
 };
 use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
+use quorate_transport::error::chain;
 
 use super::backend_settings::{SettingError, Settings, invalid_setting};
 use super::worker::Worker;
-use crate::transport::error::chain;
 
 #[derive(Debug)]
 pub(super) struct ObjectBackend(Arc<Bucket>);

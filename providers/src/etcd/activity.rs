@@ -22,7 +22,7 @@ const MIN_BACKLOG: u64 = 100;
 /// Queries the process that uses a data directory. etcd receives a snapshot in `snap/tmp*`
 /// (etcd: server/etcdserver/api/snap/db.go, `SaveDBFrom`). A killed process leaves that file
 /// behind, so it counts only while it is open.
-pub(super) fn usage(data_dir: &str) -> Query {
+pub fn usage(data_dir: &str) -> Query {
     Query::Usage {
         path: format!("{data_dir}/member/snap/db"),
         open: "*/member/snap/tmp*".to_owned(),
@@ -45,7 +45,7 @@ pub(super) fn asks(
 }
 
 /// Returns what a member is working on, according to the replies to [`asks`].
-pub(super) fn of(replies: &[Reply]) -> Option<Activity> {
+pub fn of(replies: &[Reply]) -> Option<Activity> {
     let [Reply::Usage(usage), metrics, peers @ ..] = replies else { return None };
     let peers: Vec<Status> =
         peers.iter().filter_map(|peer| etcd_api::status(Some(peer)).ok()).collect();

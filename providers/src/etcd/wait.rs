@@ -98,8 +98,10 @@ enum Condition {
 
 /// The identity of a member before it restarted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Identity {
+pub struct Identity {
+    /// The ID of the member's cluster.
     pub cluster: ClusterId,
+    /// The member's ID.
     pub id: MemberId,
     /// The member's revision before the restart.
     pub revision: u64,
@@ -167,7 +169,7 @@ impl Condition {
 }
 
 /// Replaces the timeout of each wait with the member's `wait_timeout`, if that is set.
-pub(super) fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &'s mut Step>) {
+pub fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &'s mut Step>) {
     let Some(timeout) = wait_timeout(member) else { return };
     for step in steps {
         let Op::Await { condition, limit, .. } = &mut step.op else { continue };
@@ -215,10 +217,14 @@ impl Endpoints {
 }
 
 /// The queries that check a member's health from its host.
-pub(super) struct Probe {
+pub struct Probe {
+    /// The member's name.
     pub name: String,
+    /// The URL at which it serves clients.
     pub client_url: String,
+    /// The host from which requests are sent.
     pub host: Host,
+    /// The client's TLS files on the host.
     pub credentials: Credentials,
     /// The query for the member's process.
     pub process: Query,
@@ -464,11 +470,11 @@ fn accepts_clients(member: &str, poll: &Poll<'_>) -> Result<(), RequestFailure> 
 }
 
 /// Evaluates these waits outside a plan of objects.
-pub(super) const CONDITIONS: Conditions = Conditions { status: awaited, activity: activity::of };
+pub const CONDITIONS: Conditions = Conditions { status: awaited, activity: activity::of };
 
 /// Evaluates the condition of a wait step against the replies. The result is `Pending` if the
 /// condition may still come true, and `Failed` if waiting cannot help.
-pub(super) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
     let condition = match Condition::deserialize(condition) {
         Ok(condition) => condition,

@@ -11,7 +11,7 @@ use super::requests::Status;
 use crate::advice::Advice;
 
 /// etcd's default `--quota-backend-bytes`, above which it raises NOSPACE.
-pub(crate) const DEFAULT_QUOTA: u64 = 2 << 30;
+pub const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// An etcd alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub enum Alarm {
 
 impl Status {
     /// Returns the cluster's alarms.
-    pub(crate) fn alarms(&self) -> BTreeSet<Alarm> {
+    pub fn alarms(&self) -> BTreeSet<Alarm> {
         self.raised_alarms().map(|(_, alarm)| alarm).collect()
     }
 

@@ -5,15 +5,15 @@ use std::time::{Duration, Instant};
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Reply, WorldError, join_all};
+use quorate_transport::error;
+use quorate_transport::grpc::Responses;
+use quorate_transport::services::{Caller, Files, LIMIT, ServiceApi};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
 use super::membership::{Change, ChangeRequest, Next};
 use super::requests::{self, Call, Credentials, MemberList, Request, Status};
 use super::{Denial, Rejection, Rpc};
-use crate::transport::error;
-use crate::transport::grpc::Responses;
-use crate::transport::services::{Caller, Files, LIMIT, ServiceApi};
 
 /// The polling interval while a change is incomplete.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -95,15 +95,17 @@ fn read<'j, T: Deserialize<'j>>(caller: &Caller, request: &'j Json) -> Result<T,
 
 impl Credentials {
     /// Returns the paths in the order the transport expects: CA, certificate, key.
-    pub(crate) fn files(&self) -> Files {
+    pub fn files(&self) -> Files {
         [&self.ca_file, &self.cert_file, &self.key_file].map(String::clone)
     }
 }
 
 /// Sends requests to members from one host. No connection is kept, so each call also shows that
 /// the current certificates work.
-pub(crate) struct Session<'c> {
+pub struct Session<'c> {
+    /// The host from which requests are sent.
     pub caller: &'c Caller,
+    /// The client's TLS files on the host.
     pub credentials: &'c Credentials,
 }
 

@@ -16,15 +16,15 @@ use std::time::Duration;
 
 use prost::Message as _;
 use quorate_engine::world::{Reply, WorldError};
+use quorate_transport::grpc::{Channel, Responses};
+use quorate_transport::login::Login;
+use quorate_transport::services::LIMIT;
 use tonic::Request;
 use tonic::metadata::AsciiMetadataValue as Token;
 
 use super::client::Session;
 use super::denial::certificate_user;
 use super::{Denial, Rejection, Rpc, etcdserverpb as pb};
-use crate::transport::grpc::{Channel, Responses};
-use crate::transport::login::Login;
-use crate::transport::services::LIMIT;
 
 /// A connection to a member, and the token for its requests if one is needed.
 pub(super) struct Connection {
@@ -147,7 +147,7 @@ async fn authenticate(login: &Login, channel: &Channel) -> Result<Token, Reply> 
 }
 
 /// Records in a rejection which user the request was sent as.
-pub(crate) fn sent_as(user: String, reply: Reply) -> Reply {
+pub fn sent_as(user: String, reply: Reply) -> Reply {
     match reply {
         Reply::Rejected { code, message, .. } => Reply::Rejected { code, message, user },
         other => other,

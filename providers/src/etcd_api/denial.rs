@@ -8,16 +8,16 @@ use std::fmt;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Reply;
+use quorate_transport::sh;
 
 use super::Rejection;
 use crate::tls::Certificate;
-use crate::transport::sh;
 
 const VARIABLES: &str = "QUORATE_ETCD_USER and QUORATE_ETCD_PASSWORD";
 
 /// The reason for a denial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Reason {
+pub enum Reason {
     /// etcd takes no user from the certificate.
     NoUser,
     /// The certificate's common name is not a user.
@@ -30,7 +30,7 @@ pub(crate) enum Reason {
 
 /// A denied request.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Denial {
+pub struct Denial {
     /// The name that Quorate presented, quoted for a shell because a host can choose it.
     user: String,
     reason: Reason,
@@ -100,6 +100,6 @@ impl Denial {
 }
 
 /// Returns the user that etcd takes from a client certificate (etcd: `AuthInfoFromTLS`).
-pub(crate) fn certificate_user(pem: &str) -> Option<String> {
+pub fn certificate_user(pem: &str) -> Option<String> {
     Certificate::from_pem(pem).ok()?.holder().ok()?.common_name
 }

@@ -9,9 +9,9 @@ use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_engine::quorum::majority;
 use quorate_engine::world::{Reply, WorldError, join_all};
+use quorate_transport::error;
 
 use super::{Call, DataHash, Rejection, requests};
-use crate::transport::error;
 
 /// How often to try. A compaction between two hashes makes them incomparable.
 const ATTEMPTS: usize = 3;
@@ -30,7 +30,7 @@ fn no_majority_help() -> Help {
 
 /// The hashes of a cluster's voters at one revision.
 #[derive(Debug, Default)]
-pub(crate) struct Comparison {
+pub struct Comparison {
     /// The first hash, which sets the revision that all others are asked for.
     first: Option<DataHash>,
     /// By name. A member has no hash if it has applied all entries, but lacks that revision.
@@ -41,9 +41,11 @@ pub(crate) struct Comparison {
 
 /// Why a member's hash was not compared. It is worded to follow the member's name.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum NotCompared {
+pub enum NotCompared {
+    /// The revision was compacted before every member had hashed it.
     #[error("is at another compact revision")]
     Compacted,
+    /// A member did not return its hash, for this reason.
     #[error("{0}")]
     QueryFailed(String),
 }
@@ -51,12 +53,12 @@ pub(crate) enum NotCompared {
 impl DataHash {
     /// Returns the revision to ask for, to get a comparable hash. etcd answers for its compact
     /// revision from a cache, or not at all, but always hashes its current revision.
-    pub(crate) fn request(&self) -> u64 {
+    pub fn request(&self) -> u64 {
         if self.revision.cast_signed() == self.compact_revision { 0 } else { self.revision }
     }
 
     /// Reads the reply to that request. Returns `None` if the member lacks the revision.
-    pub(crate) fn counterpart(&self, reply: &Reply) -> Result<Option<u32>, NotCompared> {
+    pub fn counterpart(&self, reply: &Reply) -> Result<Option<u32>, NotCompared> {
         let other = match Rejection::of(reply) {
             Some(Rejection::FutureRevision) => return Ok(None),
             Some(Rejection::Compacted) => return Err(NotCompared::Compacted),

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_engine::quorum::Member;
 use quorate_engine::world::{Op, Step};
+use quorate_transport::services::LIMIT;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -16,45 +17,58 @@ use super::etcdserverpb::downgrade_request::DowngradeAction;
 use super::requests::{Credentials, Endpoints, ListedMember, Status, numeric_id};
 use super::safeguard::{CheckV2Store, CompareData};
 use super::{Rpc, etcdserverpb as pb};
-use crate::transport::services::LIMIT;
 
 /// A change to the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Change {
+pub enum Change {
     /// Transfers leadership to another member, so that stopping this one causes no election.
     MoveLeader {
+        /// The member's name.
         member: String,
     },
     /// Adds a learner with this URL, provided the existing members are exactly `others`.
     AddLearner {
+        /// The member's name.
         member: String,
+        /// Its advertised peer URL.
         peer_url: String,
+        /// The members that the cluster must have before the change.
         others: BTreeSet<String>,
     },
     /// Promotes the learner with this URL.
     Promote {
+        /// The member's name.
         member: String,
+        /// Its advertised peer URL.
         peer_url: String,
     },
     /// Removes the member with this ID, but not a replacement that has joined since. Without an ID,
     /// removes any member with this name or URL.
     Remove {
+        /// The member's name.
         member: String,
+        /// The member's ID.
         id: Option<String>,
+        /// Its advertised peer URL.
         peer_url: String,
     },
     /// Removes the member with this ID, provided it has never started.
     RemoveUnstarted {
+        /// The member's ID.
         id: String,
+        /// Its advertised peer URL.
         peer_url: String,
     },
     /// Updates the peer URL of the member with this name.
     SetPeerUrl {
+        /// The member's name.
         member: String,
+        /// Its new peer URL.
         peer_url: String,
     },
     /// Enables a downgrade, which migrates all members' storage to a minor version such as `3.6`.
     EnableDowngrade {
+        /// The minor version.
         to: String,
     },
     /// Ends downgrade mode. The cluster version then follows the oldest member again.
@@ -69,20 +83,27 @@ pub(crate) enum Change {
     /// This step appends `entries` of them, after the `written` ones of earlier steps.
     /// The rejected alternative is a second rolling restart.
     WriteSnapshots {
+        /// The Raft entries that this step appends.
         entries: usize,
+        /// The entries that earlier steps have appended.
         written: usize,
+        /// The entries after which etcd writes a snapshot.
         total: usize,
     },
+    /// Compares the hashes of the members' data.
     CompareData(Box<CompareData>),
+    /// Checks the v2 store before an upgrade.
     CheckV2Store(Box<CheckV2Store>),
     /// Compacts the key history up to the current revision.
     Compact,
     /// Defragments the member's database. The member serves no requests in the meantime.
     Defragment {
+        /// The member's name.
         member: String,
     },
     /// Disarms the NOSPACE alarm, provided all databases are below `quota` bytes.
     ClearNoSpace {
+        /// The quota, in bytes.
         quota: u64,
     },
     /// Disarms the alarms that were raised for no current member. etcd stores alarms in the
@@ -93,9 +114,12 @@ pub(crate) enum Change {
 
 /// A [`Change`] and the endpoints to send it to. The payload of [`Op::Call`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct ChangeRequest {
+pub struct ChangeRequest {
+    /// The change to make.
     pub change: Change,
+    /// The client URLs of the members that may be asked.
     pub endpoints: BTreeSet<String>,
+    /// The client's TLS files on the host.
     pub credentials: Credentials,
 }
 
@@ -112,7 +136,8 @@ impl Endpoints {
 
 /// The next action needed to complete a change.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Next {
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Next {
     /// The change is complete.
     Done,
     /// Send this to a member, then check again.
@@ -232,7 +257,7 @@ impl Change {
 
     /// Returns the next action for the current membership. The first status is from the member that
     /// returned the list.
-    pub(crate) fn next(&self, members: &[ListedMember], statuses: &[Status]) -> Next {
+    pub fn next(&self, members: &[ListedMember], statuses: &[Status]) -> Next {
         let Some(status) = statuses.first() else { return not_yet("no member is reachable") };
         match self {
             Change::EnableDowngrade { to } => enable_downgrade(to, members, statuses),
@@ -523,7 +548,7 @@ pub(crate) fn compact(members: &[ListedMember], status: &Status) -> Next {
 
 /// Defragments a member, but only while all members are up. It serves no requests in the meantime,
 /// so quorum must not depend on it.
-pub(crate) fn defragment(member: &str, members: &[ListedMember], statuses: &[Status]) -> Next {
+pub fn defragment(member: &str, members: &[ListedMember], statuses: &[Status]) -> Next {
     let all_respond = statuses.len() >= members.len();
     let are_all_up = all_respond && statuses.iter().all(|status| status.leader.is_some());
     if !are_all_up {
@@ -538,7 +563,7 @@ pub(crate) fn defragment(member: &str, members: &[ListedMember], statuses: &[Sta
 }
 
 /// Disarms NOSPACE for every member that raised it, including members removed since.
-pub(crate) fn clear_alarm(quota: u64, members: &[ListedMember], statuses: &[Status]) -> Next {
+pub fn clear_alarm(quota: u64, members: &[ListedMember], statuses: &[Status]) -> Next {
     // The next write would raise the alarm again.
     let largest = statuses.iter().map(|status| status.db_size).max();
     if let Some(largest) = largest

@@ -6,18 +6,20 @@ use quorate_engine::world::Reply;
 
 /// One scrape of a member's metrics, keyed by name and labels as exposed.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Metrics(BTreeMap<String, f64>);
+pub struct Metrics(BTreeMap<String, f64>);
 
 /// The period that counters cover: since an earlier scrape, or since process start.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Period<'m> {
+pub struct Period<'m> {
+    /// The latest scrape.
     pub now: &'m Metrics,
+    /// The earlier scrape, or `None` for the start of the process.
     pub before: Option<&'m Metrics>,
 }
 
 /// A histogram of durations in which each bucket bound is twice the previous one.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Histogram {
+pub struct Histogram {
     /// Upper bounds in seconds, each with its cumulative count.
     buckets: Vec<(f64, f64)>,
 }

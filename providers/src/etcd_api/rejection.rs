@@ -8,7 +8,7 @@ use super::denial::Reason;
 
 /// The reasons for rejecting a request that Quorate acts on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rejection {
+pub enum Rejection {
     /// The revision is already compacted.
     Compacted,
     /// The member has not reached the revision.

@@ -8,15 +8,16 @@ use std::time::Duration;
 use prost::Message;
 use quorate_engine::quorum::{ClusterId, MemberId, MemberIds};
 use quorate_engine::world::{Ask, FailureKind, Host, Query, Reply};
+use quorate_transport::services::LIMIT;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{Denial, Rejection, Rpc, etcdserverpb as pb};
-use crate::transport::services::LIMIT;
 
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
-pub(crate) const NO_LEADER: &str = "has no leader";
+/// Completes a sentence about a member that knows of no leader.
+pub const NO_LEADER: &str = "has no leader";
 const NOT_ETCD: &str = "cannot be queried: the response is not from etcd";
 
 /// Paths of the TLS files on a host that are used to connect to etcd.
@@ -36,9 +37,12 @@ pub struct Credentials {
 
 /// The client URLs of a cluster, and the host from which requests are sent.
 #[derive(Clone, Debug)]
-pub(crate) struct Endpoints {
+pub struct Endpoints {
+    /// The host from which requests are sent.
     pub host: Host,
+    /// The client's TLS files on the host.
     pub credentials: Credentials,
+    /// The client URLs of the members that may be asked.
     pub urls: BTreeSet<String>,
 }
 
@@ -70,16 +74,21 @@ pub enum Call {
 
 /// A [`Call`] to the member at an endpoint, in [`Query::Api`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Request {
+pub struct Request {
+    /// What is asked.
     pub call: Call,
+    /// The client URL of the member that is asked.
     pub endpoint: String,
+    /// The client's TLS files on the host.
     pub credentials: Credentials,
 }
 
 /// The header of every response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Header {
+    /// The ID of the member's cluster.
     pub cluster_id: ClusterId,
+    /// The ID of the member that responded.
     pub member_id: MemberId,
     /// The current revision of the key-value store.
     pub revision: u64,
@@ -88,11 +97,13 @@ pub struct Header {
 /// The response to [`Call::Status`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
+    /// The member that responded, and its revision.
     pub header: Header,
     /// The ID of the leader, or `None` if the member has no leader.
     pub leader: Option<MemberId>,
     /// The index of the last log entry that the member knows to be committed.
     pub raft_index: u64,
+    /// The version of its binary, such as `3.6.17`.
     pub version: String,
     /// The storage version, such as `3.6.0`. Empty before etcd 3.6.
     pub storage_version: String,
@@ -109,6 +120,7 @@ pub struct Status {
 /// The response to [`Call::Members`] and [`Call::LocalMembers`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberList {
+    /// The member that responded, and its revision.
     pub header: Header,
     /// The members, sorted by ID.
     pub members: Vec<ListedMember>,
@@ -128,6 +140,7 @@ pub struct DataHash {
 /// An entry in the member list.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ListedMember {
+    /// The member's ID.
     pub id: MemberId,
     /// The member's name. Empty until its first start.
     pub name: String,
@@ -187,7 +200,7 @@ impl Credentials {
 
 impl Call {
     /// Returns the gRPC request, or as the error the path of a call that uses plain HTTP.
-    pub(crate) fn rpc(self) -> Result<Rpc, &'static str> {
+    pub fn rpc(self) -> Result<Rpc, &'static str> {
         Ok(match self {
             Call::Status => Rpc::Status,
             // The key that `etcdctl endpoint health` reads.
@@ -305,7 +318,7 @@ pub(crate) fn failure_kind(reply: &Reply) -> FailureKind {
 ///
 /// # Errors
 /// The request failed. The error is etcd's own message, if there is one.
-pub(crate) fn success_body(reply: &Reply) -> Result<&[u8], String> {
+pub fn success_body(reply: &Reply) -> Result<&[u8], String> {
     match reply {
         Reply::Message(body) | Reply::Http { status: 200, body } => Ok(body),
         Reply::Http { status, .. } => Err(format!("unexpected HTTP status {status}")),
@@ -341,7 +354,7 @@ impl Header {
 }
 
 /// Converts a hex ID to the number that etcd's API expects.
-pub(crate) fn numeric_id(id: &str) -> u64 {
+pub fn numeric_id(id: &str) -> u64 {
     u64::from_str_radix(id, 16).unwrap_or_default()
 }
 

@@ -8,17 +8,21 @@ use super::requests::{self, Call, MemberList, NO_LEADER, Request, Status};
 
 /// A member's responses. An error means "unknown", and is worded to follow the member's name.
 #[derive(Clone, Debug)]
-pub(crate) struct Response {
+pub struct Response {
+    /// The member's status, or why it is unknown.
     pub status: Result<Status, String>,
     /// The member's own copy of the member list.
     pub list: Result<MemberList, String>,
     /// The replies themselves, which tell a closed port from a rejection.
     pub status_reply: Reply,
+    /// The reply to the request for the member list.
     pub list_reply: Reply,
+    /// The reply to a linearizable read.
     pub read_reply: Reply,
 }
 
 impl Response {
+    /// Makes the calls, and collects their replies.
     pub fn of(call: impl FnMut(Call) -> Reply) -> Response {
         let [status_reply, list_reply, read_reply] =
             [Call::Status, Call::LocalMembers, Call::Health].map(call);
@@ -46,6 +50,7 @@ impl Response {
         self.health().is_ok() && !self.is_learner()
     }
 
+    /// Returns true if the member is known to be a learner.
     pub fn is_learner(&self) -> bool {
         super::Rejection::of(&self.read_reply) == Some(super::Rejection::Learner)
     }

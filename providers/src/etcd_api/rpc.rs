@@ -9,7 +9,8 @@ use super::etcdserverpb as pb;
 
 /// A gRPC method and its request.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Rpc {
+#[expect(missing_docs, reason = "the variants are the methods of rpc.proto")]
+pub enum Rpc {
     Range(pb::RangeRequest),
     Compact(pb::CompactionRequest),
     MemberAdd(pb::MemberAddRequest),

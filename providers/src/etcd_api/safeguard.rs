@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::world::{Reply, WorldError};
+use quorate_transport::{error, sh};
 use serde::{Deserialize, Serialize};
 
 use super::client::Session;
 use super::hashkv::Comparison;
 use super::tool::{self, Tools};
 use super::{Call, DataHash, requests};
-use crate::transport::{error, sh};
 
 const EMPTY_V2_STORE: &str = "Stay on etcd 3.5, with `enable-v2 = \"true\"` in `extra_args`. Copy the \
     keys that you need to the v3 API. List them with `ETCDCTL_API=2 etcdctl ls`, and delete each with \
@@ -28,7 +28,7 @@ fn no_snapshot_help() -> Help {
 /// Fails if the voters' data differs. That includes a difference without a majority, although no
 /// member is then proven wrong: each restarted member would fail etcd's startup check.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CompareData {
+pub struct CompareData {
     /// The members whose data may differ, because the plan discards it.
     pub ignored: Vec<String>,
     /// The members that the plan has reported as down, so that their absence needs no warning.
@@ -41,7 +41,7 @@ pub(crate) struct CompareData {
 
 /// Saves a snapshot of a member in a directory on its host.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct SaveSnapshot {
+pub struct SaveSnapshot {
     pub member: String,
     pub client_url: String,
     pub data_dir: String,
@@ -51,7 +51,7 @@ pub(crate) struct SaveSnapshot {
 
 /// Fails if a member has v2 keys, with which etcd 3.6 does not start (etcd's upgrade guide).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct CheckV2Store {
+pub struct CheckV2Store {
     pub member: String,
     pub user: String,
     pub data_dir: String,

@@ -6,26 +6,27 @@ use std::time::Duration;
 use quorate_engine::value::Value;
 use quorate_engine::world::WorldError;
 use quorate_engine::world::timeout::{HELP, scaled};
+use quorate_transport::path::parent;
+use quorate_transport::script::{HEAD, PATHS};
+use quorate_transport::services::Caller;
+use quorate_transport::{error, sh};
 use serde::{Deserialize, Serialize};
 use tokio::io::AsyncWriteExt as _;
 
 use crate::attrs;
-use crate::transport::path::parent;
-use crate::transport::script::{HEAD, PATHS};
-use crate::transport::services::Caller;
-use crate::transport::{error, sh};
 
 /// The time limit for reading a database of several gigabytes.
 const TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Where a member's tools are: in its image, or beside its binary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Tools {
+pub struct Tools {
     directory: String,
     image: String,
 }
 
 impl Tools {
+    /// Returns the tools for a member with these attributes.
     pub fn of(member: &Value) -> Tools {
         let directory = attrs::text(member, "binary").map_or("/usr/local/bin", parent).to_owned();
         Tools { directory, image: attrs::text(member, "image").unwrap_or_default().to_owned() }

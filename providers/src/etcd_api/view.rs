@@ -48,7 +48,7 @@ pub(crate) fn cluster_version(metrics: Option<&Reply>) -> Option<Text> {
 }
 
 /// Returns the value of a metric that has no labels.
-pub(crate) fn metric(metrics: Option<&Reply>, name: &str) -> Option<f64> {
+pub fn metric(metrics: Option<&Reply>, name: &str) -> Option<f64> {
     let Some(Reply::Http { status: 200, body }) = metrics else { return None };
     let text = String::from_utf8_lossy(body);
     let mut lines = text.lines().filter_map(|line| line.split_once(' '));

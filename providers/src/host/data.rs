@@ -19,12 +19,12 @@ use quorate_engine::provider::schema::{Attr, Schema};
 use quorate_engine::provider::{DataSource, ExpectedHost, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Query, Reply};
+use quorate_transport::connection::{Connection, Transport, is_ssh_word};
 
 use super::facts::Facts;
 use super::{recorded_facts, steps};
 use crate::attrs;
 use crate::attrs::typed::{Given, Names, attributes};
-use crate::transport::connection::{Connection, Transport, is_ssh_word};
 
 /// Clock offsets are reported in whole minutes. A finer value would differ in every plan.
 const CLOCK_STEP_MS: i64 = 60_000;

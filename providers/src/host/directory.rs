@@ -15,11 +15,11 @@ use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Query, Reply, Step};
+use quorate_transport::path::tree_objection;
 
 use super::place::{self, Parents, Place};
 use super::steps;
 use crate::attrs::typed::{Given, attributes};
-use crate::transport::path::tree_objection;
 use crate::{attrs, import_id};
 
 attributes! {

@@ -28,7 +28,8 @@ use super::steps;
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes, record};
 
-pub(crate) use super::place::{is_moved, remove_created_dirs};
+pub use super::place::is_moved;
+pub(crate) use super::place::remove_created_dirs;
 
 /// The default owner and group.
 pub(crate) const ROOT: &str = "root:root";
@@ -54,11 +55,14 @@ attributes! {
 
 /// The desired state of a file.
 #[derive(Clone, Debug)]
-pub(crate) struct WantedFile {
+pub struct WantedFile {
+    /// The absolute path on the host.
     pub path: String,
+    /// The permission bits.
     pub mode: u32,
     /// The user and group: `root:root`.
     pub owner: String,
+    /// What the file must contain.
     pub content: Content,
     /// The precondition for writing the file if it has not been observed before.
     pub over: Expect,
@@ -127,7 +131,7 @@ fn known(object: &Value) -> BTreeMap<String, FileFacts> {
 }
 
 /// True if the object is on a directory host.
-pub(crate) fn is_on_directory_host(object: &Value) -> bool {
+pub fn is_on_directory_host(object: &Value) -> bool {
     Place::of(object).host().is_some_and(|host| host.is_dir())
 }
 
@@ -148,7 +152,7 @@ pub(crate) fn is_sealed(object: &Value) -> bool {
 }
 
 /// Queries a file's metadata, but never its content.
-pub(crate) fn ask_secret(host: &Host, path: &str) -> Ask {
+pub fn ask_secret(host: &Host, path: &str) -> Ask {
     steps::ask(host, Query::File { path: path.to_owned(), content: WantContent::Never })
 }
 
@@ -311,7 +315,7 @@ fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
 }
 
 /// Returns the operation that writes a file if `expect` holds.
-pub(crate) fn write(file: &WantedFile, expect: Expect) -> Op {
+pub fn write(file: &WantedFile, expect: Expect) -> Op {
     let (owner, group) = file.owner.split_once(':').unwrap_or((&file.owner, &file.owner));
     Op::WriteFile {
         path: file.path.clone(),
@@ -324,14 +328,14 @@ pub(crate) fn write(file: &WantedFile, expect: Expect) -> Op {
 }
 
 /// Creates a directory that only root can access.
-pub(crate) fn private_dir(host: &Host, path: &str) -> Step {
+pub fn private_dir(host: &Host, path: &str) -> Step {
     let owner = "root".to_owned();
     let group = "root".to_owned();
     Step::on(host, Op::MakeDir { path: path.to_owned(), mode: 0o700, owner, group })
 }
 
 /// Removes a file regardless of its content.
-pub(crate) fn remove(host: &Host, path: &str) -> Step {
+pub fn remove(host: &Host, path: &str) -> Step {
     Step::on(host, Op::RemoveFile { path: path.to_owned(), expect: Expect::Anything })
 }
 

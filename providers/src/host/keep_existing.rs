@@ -14,7 +14,7 @@ use crate::attrs::typed::{Names, attributes};
 
 attributes! {
     /// The `keep_existing_config` attribute.
-    pub(crate) struct KeepExistingConfig {
+    pub struct KeepExistingConfig {
         /// If true, the object stays as it was when it was imported. The other attributes take
         /// effect once this one is removed.
         optional keep_existing_config: Option<bool> = None,

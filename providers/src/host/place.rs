@@ -119,7 +119,7 @@ pub(crate) fn remove_created_dirs(prior: &Value, host: &Host) -> Vec<Step> {
 }
 
 /// True if the object's host is now a different machine.
-pub(crate) fn is_moved(prior: &Value, proposed: &Value) -> bool {
+pub fn is_moved(prior: &Value, proposed: &Value) -> bool {
     let Some(before) = Place::of(prior).host() else { return false };
     let Some(after) = Place::of(proposed).host() else { return false };
     !before.is_same_machine(&after)

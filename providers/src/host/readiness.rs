@@ -15,7 +15,7 @@ use super::data::Inputs;
 use super::facts::{Facts, Listener};
 
 /// The problems that keep a host from running a component, each with its remediation.
-pub(crate) struct Readiness {
+pub struct Readiness {
     host: String,
     purpose: &'static str,
     pub problems: Vec<String>,

@@ -6,18 +6,18 @@ use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 use serde_json::Value as Json;
 
 /// Returns a query for a host.
-pub(crate) fn ask(host: &Host, query: Query) -> Ask {
+pub fn ask(host: &Host, query: Query) -> Ask {
     Ask { host: host.clone(), query }
 }
 
 /// Returns a step that runs a command.
-pub(crate) fn run(host: &Host, words: &[impl AsRef<str>], limit: Duration) -> Step {
+pub fn run(host: &Host, words: &[impl AsRef<str>], limit: Duration) -> Step {
     let argv = words.iter().map(|word| word.as_ref().to_owned()).collect();
     Step::on(host, Op::Run { argv, limit })
 }
 
 /// Returns a step that runs a command as `user` and its group.
-pub(crate) fn run_as(host: &Host, user: &str, words: &[impl AsRef<str>], limit: Duration) -> Step {
+pub fn run_as(host: &Host, user: &str, words: &[impl AsRef<str>], limit: Duration) -> Step {
     let uid = format!("--reuid={user}");
     let gid = format!("--regid={user}");
     let mut argv = Vec::new();

@@ -217,12 +217,12 @@ fn is_running(unit: &UnitReply) -> bool {
 }
 
 /// Queries the state of a unit.
-pub(crate) fn ask(host: &Host, name: &str) -> Ask {
+pub fn ask(host: &Host, name: &str) -> Ask {
     steps::ask(host, Query::Unit { name: name.to_owned() })
 }
 
 /// Returns a step that runs `systemctl VERB NAME`.
-pub(crate) fn unit(host: &Host, name: &str, verb: UnitVerb) -> Step {
+pub fn unit(host: &Host, name: &str, verb: UnitVerb) -> Step {
     Step::on(host, Op::Unit { name: name.to_owned(), verb })
 }
 

@@ -15,7 +15,7 @@ const KIND: &str = "EncryptionConfiguration";
 
 /// An encryption configuration. It contains keys, so it cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Encryption {
+pub struct Encryption {
     /// The path of the file on a control plane node.
     pub path: String,
     /// The parsed file. Null if it is missing or invalid.
@@ -119,7 +119,7 @@ fn items(list: &Json) -> impl Iterator<Item = &Json> {
 
 /// Where the host has the encryption configuration of an API server.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Mount {
+pub struct Mount {
     /// The path on the host.
     pub path: String,
     /// The name of the volume that contains it, if one is known to.
@@ -134,7 +134,7 @@ pub(crate) struct Volume<'a> {
 }
 
 /// Finds the encryption configuration in an API server's manifest.
-pub(crate) fn mount_in(manifest: &str) -> Option<Mount> {
+pub fn mount_in(manifest: &str) -> Option<Mount> {
     let pod: Json = serde_saphyr::from_str(manifest).ok()?;
     let container = &pod["spec"]["containers"][0];
     let mut words = items(&container["command"]).chain(items(&container["args"]));
@@ -168,7 +168,7 @@ pub(crate) fn on_host<'a>(inside: &str, volumes: impl Iterator<Item = Volume<'a>
 }
 
 /// Returns the key of a stored value that starts with `k8s:enc:PROVIDER:VERSION:NAME:`.
-pub(crate) fn key_name_in(value: &[u8]) -> Option<String> {
+pub fn key_name_in(value: &[u8]) -> Option<String> {
     let mut parts = value.strip_prefix(b"k8s:enc:")?.split(|byte| *byte == b':');
     let provider = String::from_utf8_lossy(parts.next()?);
     let name = String::from_utf8_lossy(parts.nth(1)?);

@@ -14,12 +14,11 @@ use super::yaml::{self, without_nulls};
 use crate::rules::is_unit_word;
 
 /// The drop-in path. Files under `/etc` take precedence over those from packages.
-pub(crate) const DROP_IN_PATH: &str =
-    "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf";
+pub const DROP_IN_PATH: &str = "/etc/systemd/system/kubelet.service.d/20-etcd-service-manager.conf";
 /// The configuration file. It is outside the drop-in directory, where systemd parses `.conf` files.
 pub(crate) const CONFIG_PATH: &str = "/var/lib/kubelet/etcd-service-manager.yaml";
 /// The static pod manifest directory.
-pub(crate) const MANIFESTS_DIR: &str = "/etc/kubernetes/manifests";
+pub const MANIFESTS_DIR: &str = "/etc/kubernetes/manifests";
 /// The path at which packages install the kubelet.
 pub(crate) const KUBELET_PATH: &str = "/usr/bin/kubelet";
 

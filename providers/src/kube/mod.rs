@@ -5,11 +5,11 @@
 //! that write these files to hosts are built on top of it.
 
 pub(crate) mod duration;
-pub(crate) mod encryption;
+pub mod encryption;
 pub(crate) mod fields;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub mod pod;
 pub mod release;
 pub mod version;
-pub(crate) mod yaml;
+pub mod yaml;

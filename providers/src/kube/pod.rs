@@ -8,10 +8,10 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use quorate_transport::path::below;
 use serde_json::{Map, Value};
 
 use super::yaml::without_nulls;
-use crate::transport::path::below;
 
 /// The annotation that records the CAs a pod was restarted for. Changing it restarts the pod.
 pub(crate) const TRUSTED_CAS_ANNOTATION: &str = "quorate/trusted-cas";
@@ -41,13 +41,13 @@ pub enum PodError {
 }
 
 /// Returns a flag's value from the text of any pod manifest.
-pub(crate) fn flag_in<'m>(manifest: &'m str, name: &str) -> Option<&'m str> {
+pub fn flag_in<'m>(manifest: &'m str, name: &str) -> Option<&'m str> {
     let (_, rest) = manifest.split_once(&format!("--{name}="))?;
     rest.split(['"', '\'']).next()?.split_whitespace().next()
 }
 
 /// Parses command-line arguments into flags by name. The last of a repeated flag wins.
-pub(crate) fn flags_in<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeMap<String, String> {
+pub fn flags_in<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeMap<String, String> {
     let mut words = words.into_iter().peekable();
     let mut flags = BTreeMap::new();
     while let Some(word) = words.next() {
@@ -67,13 +67,13 @@ pub(crate) fn flags_in<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeMap
 
 /// Returns true if an API server uses the member on its own host (kubeadm's stacked topology).
 /// (kubeadm, cmd/kubeadm/app/phases/controlplane/manifests.go: `etcdLocalhostAddress`)
-pub(crate) fn is_stacked(manifest: &str) -> bool {
+pub fn is_stacked(manifest: &str) -> bool {
     let servers = flag_in(manifest, "etcd-servers");
     servers.is_some_and(|urls| LOOPBACK_CLIENT_URLS.contains(&urls))
 }
 
 /// The client URLs of a stacked member, for IPv4 and IPv6.
-pub(crate) const LOOPBACK_CLIENT_URLS: [&str; 2] = ["https://127.0.0.1:2379", "https://[::1]:2379"];
+pub const LOOPBACK_CLIENT_URLS: [&str; 2] = ["https://127.0.0.1:2379", "https://[::1]:2379"];
 
 /// Returns true if the kubelet treats both manifests as the same pod.
 pub(crate) fn same_pod(a: &str, b: &str) -> Result<bool, PodError> {

@@ -6,9 +6,9 @@ use super::version::{KubernetesVersion, Since};
 use crate::releases::RELEASES;
 
 /// kubeadm's default etcd data directory.
-pub(crate) const DATA_DIR: &str = "/var/lib/etcd";
+pub const DATA_DIR: &str = "/var/lib/etcd";
 /// kubeadm's default certificate directory. etcd's certificates are in its `etcd` subdirectory.
-pub(crate) const CERTIFICATES_DIR: &str = "/etc/kubernetes/pki";
+pub const CERTIFICATES_DIR: &str = "/etc/kubernetes/pki";
 
 /// The release that added kubeadm's v1beta4 API, with `extraEnvs` and `extraArgs` as a list.
 pub(crate) const V1BETA4: Since = Since::minor(31);
@@ -16,7 +16,7 @@ pub(crate) const V1BETA4: Since = Since::minor(31);
 impl KubernetesVersion {
     /// The tag of the etcd image that kubeadm deploys by default. A kubeadm that is newer than the
     /// table gets the newest known etcd, because the last entry may have advisories.
-    pub(crate) fn default_etcd_tag(self) -> &'static str {
+    pub fn default_etcd_tag(self) -> &'static str {
         if RELEASES.kubernetes.keys().all(|minor| *minor < self.minor()) {
             return &RELEASES.later_kubernetes;
         }
@@ -24,7 +24,7 @@ impl KubernetesVersion {
     }
 
     /// The oldest external etcd that this kubeadm is known to accept.
-    pub(crate) fn oldest_external_etcd(self) -> &'static str {
+    pub fn oldest_external_etcd(self) -> &'static str {
         self.entry_in(&RELEASES.external_etcd)
     }
 

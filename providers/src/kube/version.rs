@@ -28,8 +28,7 @@ pub enum VersionError {
 
 impl KubernetesVersion {
     /// The oldest supported version.
-    pub(crate) const OLDEST: KubernetesVersion =
-        KubernetesVersion { minor: OLDEST_MINOR, patch: None };
+    pub const OLDEST: KubernetesVersion = KubernetesVersion { minor: OLDEST_MINOR, patch: None };
 
     /// Creates a version, or fails if it is not supported.
     pub fn new(minor: u32, patch: Option<u32>) -> Result<Self, VersionError> {

@@ -15,7 +15,7 @@ use serde_json::Value;
 use super::version::number;
 
 /// Renders one document.
-pub(crate) fn document(value: &Value) -> String {
+pub fn document(value: &Value) -> String {
     lines(value).into_iter().map(|line| line + "\n").collect()
 }
 

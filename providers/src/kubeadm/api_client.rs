@@ -15,6 +15,9 @@ use hyper::Method;
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, WorldError};
+use quorate_transport::http::Endpoint;
+use quorate_transport::services::{Caller, LIMIT};
+use quorate_transport::{error, tls_client};
 use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -27,9 +30,6 @@ use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
 use crate::kube::pod::flag_in;
 use crate::kube::yaml;
-use crate::transport::http::Endpoint;
-use crate::transport::services::{Caller, LIMIT};
-use crate::transport::{error, tls_client};
 
 /// kubeadm's cluster configuration, which later joins, renewals and upgrades use.
 const CONFIG: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";

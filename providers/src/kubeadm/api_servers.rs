@@ -9,11 +9,11 @@ use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{
     Content, Host, Look, Query, Reply, Step, WantContent, WorldError, join_all,
 };
+use quorate_transport::error;
 
 use super::node::{self, MANIFEST, STOPPED};
 use crate::host::files;
 use crate::kube::pod::is_stacked;
-use crate::transport::error;
 
 /// The interval between checks for process exit.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,7 +50,7 @@ impl ApiServer {
     }
 
     /// Returns the text of its manifest.
-    pub(crate) fn manifest(&self) -> String {
+    pub fn manifest(&self) -> String {
         String::from_utf8_lossy(&self.manifest).into_owned()
     }
 

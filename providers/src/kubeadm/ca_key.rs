@@ -10,6 +10,7 @@ use std::sync::Arc;
 use quorate_engine::provider::{Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, WantContent};
+use quorate_transport::path::parent;
 
 use super::external_etcd::UsedEtcd;
 use crate::attrs;
@@ -18,7 +19,6 @@ use crate::host::files::{self, WantedFile};
 use crate::host::steps;
 use crate::pki::{self, Ca};
 use crate::tls::{Certificate, PrivateKey};
-use crate::transport::path::parent;
 
 record! {
     /// The parts of a `pki_ca` that hold its key pair.

@@ -111,7 +111,7 @@ fn in_reply(file: &'static CertificateFile, reply: &Reply) -> Option<NodeCertifi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::fake::Fakes;
+    use quorate_transport::fake::Fakes;
 
     #[test]
     fn reads_the_validity_of_the_files_that_have_a_certificate() {

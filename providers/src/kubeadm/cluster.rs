@@ -268,7 +268,7 @@ impl Resource for KubeadmCluster {
 }
 
 /// Returns true if Quorate runs kubeadm for this control plane.
-pub(crate) fn is_managed(object: &Value) -> bool {
+pub fn is_managed(object: &Value) -> bool {
     DeclaredAttrs::of(object).control_plane_endpoint().is_some()
 }
 

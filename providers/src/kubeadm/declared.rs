@@ -8,11 +8,13 @@ use std::collections::BTreeMap;
 
 use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
+use quorate_transport::path::{below, objection};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 use super::component::Component;
 use super::node;
+use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
 use crate::kube::duration::parse_duration;
 use crate::kube::fields::{self, Fields};
@@ -22,8 +24,6 @@ use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::without_nulls;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
-use crate::transport::path::below;
-use crate::{attrs, rules};
 
 /// The field that sets the lifetime of the certificates that kubeadm issues from then on.
 pub(super) const CERTIFICATE_LIFETIME: &str = "certificateValidityPeriod";
@@ -270,7 +270,7 @@ fn parse(attr: &'static str, yaml: Option<String>) -> Result<Map<String, Json>, 
 
 /// Returns why Quorate writes no file of the user's at a path.
 pub(super) fn objection_to_path(path: &str) -> Option<&'static str> {
-    if let Some(why) = rules::objection(path) {
+    if let Some(why) = objection(path) {
         return Some(why);
     }
     if below(path, &format!("{}/manifests", node::DIR)).is_some() {

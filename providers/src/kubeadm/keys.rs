@@ -8,6 +8,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::Env;
+use quorate_transport::path::below;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -16,7 +17,6 @@ use super::node;
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::yaml;
-use crate::transport::path::below;
 
 /// The certificate of the cluster CA.
 pub(super) const CA: &str = "/etc/kubernetes/pki/ca.crt";

@@ -154,7 +154,7 @@ pub(super) fn enable_kubelet(host: &Host) -> Step {
 }
 
 /// Returns true if a step runs `kubeadm init` or `kubeadm join`, and not only one of their phases.
-pub(crate) fn sets_up_node(step: &Step) -> bool {
+pub fn sets_up_node(step: &Step) -> bool {
     let Op::Run { argv, .. } = &step.op else { return false };
     let words: Vec<&str> = argv.iter().map(String::as_str).collect();
     matches!(words[..], ["kubeadm", "init" | "join", "--config", ..])

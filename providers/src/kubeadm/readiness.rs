@@ -22,15 +22,17 @@ const IP_FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 const API_SERVER_PORT: u16 = 6443;
 
 /// A host that is to become a node.
-pub(crate) struct NewNode<'a> {
+pub struct NewNode<'a> {
+    /// The host that becomes a node.
     pub host: &'a Host,
+    /// False for a worker.
     pub is_control_plane: bool,
     /// Its `kubeadm_cluster`, or null for the default settings.
     pub cluster: &'a Value,
 }
 
 /// What a new node reports.
-pub(crate) struct NodeFacts {
+pub struct NodeFacts {
     facts: Facts,
     /// True if the kernel is known not to forward IPv4 packets.
     lacks_forwarding: bool,

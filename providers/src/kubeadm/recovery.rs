@@ -22,10 +22,10 @@ use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::yaml;
 use crate::tls::bundle;
 
-pub(crate) use super::cluster::is_managed;
+pub use super::cluster::is_managed;
 
 /// A control plane, with what its reachable nodes have.
-pub(crate) struct ObservedControlPlane {
+pub struct ObservedControlPlane {
     object: Value,
     nodes: BTreeMap<String, ObservedNode>,
 }
@@ -151,7 +151,7 @@ fn no_keys() -> Diagnostic {
 }
 
 /// Returns the captured encryption configuration, with all earlier keys, if there is one.
-pub(crate) fn encryption(object: &Value, env: &dyn Env) -> Result<Option<Encryption>, Diagnostic> {
+pub fn encryption(object: &Value, env: &dyn Env) -> Result<Option<Encryption>, Diagnostic> {
     Ok(cluster::unseal(object, env)?.and_then(|capture| capture.for_recovery().keys.encryption))
 }
 

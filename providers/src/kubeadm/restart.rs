@@ -64,7 +64,7 @@ pub(super) fn until_another_address_is_ready(host: &Host, others: &[&String]) ->
 
 /// Waits until the API server on `host` is not the only ready one. Returns `None` if `nodes` has no
 /// other control plane node.
-pub(crate) fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
+pub fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
     // The wait could never end, so a single API server restarts with an outage.
     if nodes.len() <= 1 {
         return None;
@@ -75,7 +75,7 @@ pub(crate) fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Ste
 }
 
 /// Waits until the API server on `host` is ready.
-pub(crate) fn until_ready(host: &Host) -> Step {
+pub fn until_ready(host: &Host) -> Step {
     let asks = vec![node::process(host, &[API_SERVER]), readiness(host)];
     wait(host, READY, "the API server is ready", asks)
 }
@@ -87,7 +87,7 @@ fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
 }
 
 /// Returns true if a step is one of this module's waits.
-pub(crate) fn is_wait(step: &Step) -> bool {
+pub fn is_wait(step: &Step) -> bool {
     let Op::Await { condition, .. } = &step.op else { return false };
     condition == READY || condition == ANOTHER_SERVES
 }
@@ -102,7 +102,7 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
 }
 
 /// Evaluates one of the waits in [`steps`].
-pub(crate) fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
     match replies {
         [restarting, others @ ..] if is_gate => may_restart(restarting, others),

@@ -24,13 +24,13 @@ use crate::tls::LEAF_LIFETIME;
 #[derive(Clone, Debug)]
 pub struct Kubernetes {
     /// One of those objects.
-    pub(crate) addr: InstanceAddr,
+    pub addr: InstanceAddr,
     /// True if Quorate runs kubeadm on the nodes, and so renews kubeadm's certificates.
     pub is_managed: bool,
     /// When kubeadm's certificates are due. An unmanaged cluster is taken to have the default.
-    pub(crate) renewal_window: RenewalWindow,
+    pub renewal_window: RenewalWindow,
     /// The client URLs of its etcd members.
-    pub(crate) endpoints: Vec<String>,
+    pub endpoints: Vec<String>,
     /// The control plane nodes, and then the workers.
     pub nodes: Vec<Node>,
 }
@@ -122,7 +122,7 @@ impl Kubernetes {
 
     /// Queries the nodes whose hosts are selected. The first query to each host goes through
     /// `first`, which may give up early, and the query to its API server through `patient`.
-    pub(crate) async fn query(
+    pub async fn query(
         mut self,
         first: &dyn Look,
         patient: &dyn Look,

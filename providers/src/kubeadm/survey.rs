@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{Reply, WorldError};
+use quorate_transport::path::below;
+use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -14,8 +16,6 @@ use crate::kube::encryption::{self, Encryption, Mount};
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::flag_in;
-use crate::transport::path::below;
-use crate::transport::services::Caller;
 
 /// What one host has. It contains keys, so only its [`Summary`] may reach a plan.
 #[derive(Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! Extracts failure reasons from kubelet and etcd logs to explain why a wait does not finish. The
 //! kubelet's log includes the container runtime's errors.
 
-pub(crate) mod quotes;
+pub mod quotes;
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::provider::WaitStatus;
@@ -77,7 +77,7 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
 
 /// Returns the last fatal message in a log reply, which says why a process exited or failed to
 /// start, along with a remediation if one is known.
-pub(crate) fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(Quote, Option<Advice>)> {
+pub fn last_fatal_message(query: &Query, reply: &Reply) -> Option<(Quote, Option<Advice>)> {
     let messages = messages(query, reply)?;
     let last =
         messages.into_iter().rev().find(|message| message.severity >= Severity::CannotBind)?;

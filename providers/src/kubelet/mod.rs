@@ -1,7 +1,7 @@
 //! The kubelet as etcd's service manager.
 
 mod dropin;
-pub(crate) mod failure_log;
+pub mod failure_log;
 mod inputs;
 pub(crate) mod readiness;
 

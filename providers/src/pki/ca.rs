@@ -47,7 +47,7 @@ use crate::{attrs, import_id};
 
 attributes! {
     /// The attributes of a CA.
-    pub(crate) struct Ca {
+    pub struct Ca {
         /// The common name of the CA.
         optional common_name: String = "etcd-ca",
         /// The key algorithm: `RSA-2048`, `RSA-3072`, `RSA-4096`, `ECDSA-P256`, `ECDSA-P384` or
@@ -346,7 +346,7 @@ pub(super) fn chain(ca: &Value) -> String {
 }
 
 /// True if the first certificate in `pem` verifies with the chain and certificate of a `pki_ca`.
-pub(crate) fn has_issued(ca: &Value, pem: &str) -> bool {
+pub fn has_issued(ca: &Value, pem: &str) -> bool {
     let Some(roots) = Ca::of(ca).certificate_pem() else { return false };
     let Ok(leaf) = Certificate::from_pem(pem) else { return false };
     bundle::trusts(&roots, &(leaf.to_pem() + &chain(ca)))

@@ -475,7 +475,7 @@ fn sign_with_key(
 
 /// Generates a key and a client-only certificate without SANs, signed by a `pki_ca`. Returns the
 /// certificate, the key and the certificate's fields.
-pub(crate) fn sign_client(
+pub fn sign_client(
     ca: &Value,
     subject: Subject,
     lifetime: std::time::Duration,

@@ -40,7 +40,7 @@ fn no_serials(value: &Value) -> Option<String> {
 }
 
 /// Returns the `revoked_serials` of a `pki_crl` or a member.
-pub(crate) fn revoked(object: &Value) -> BTreeSet<Serial> {
+pub fn revoked(object: &Value) -> BTreeSet<Serial> {
     Crl::of(object)
         .revoked_serials()
         .iter()

@@ -17,6 +17,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, WantContent};
+use quorate_transport::error::chain;
 
 use super::certificate::located;
 use super::profile::{self, Identity, ImportedSubject, Made, Place, Signed, Signer};
@@ -24,7 +25,6 @@ use super::{Description, validity};
 use crate::attrs::typed::Names;
 use crate::host::{files, steps};
 use crate::tls::{Certificate, CertificateInfo, PrivateKey, Subject, bundle};
-use crate::transport::error::chain;
 use crate::{attrs, import_id};
 
 /// Queries a certificate's key file. Its content is requested only for an import, or if another

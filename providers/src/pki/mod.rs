@@ -7,7 +7,7 @@ mod crl;
 mod import;
 mod preview;
 mod profile;
-mod record;
+pub mod record;
 mod removed_ca;
 mod renewal;
 mod renewal_window;
@@ -15,31 +15,33 @@ mod signer;
 mod validity;
 
 pub use ca::PkiCa;
-pub(crate) use ca::{can_sign, has_issued};
+pub(crate) use ca::can_sign;
+pub use ca::has_issued;
 pub use certificate::PkiCertificate;
-pub(crate) use certificate::{authority, sign_client};
-pub(crate) use crl::revoked;
+pub(crate) use certificate::authority;
+pub use certificate::sign_client;
+pub use crl::revoked;
 pub use crl::{PkiCrl, dropped_serials, unknown_serials};
 pub(crate) use import::is_own;
 pub use preview::{CertificatePreview, preview};
-pub(crate) use record::record;
+pub use record::record;
 pub use removed_ca::is_trusted_again;
 pub(crate) use renewal::key_problem;
-pub(crate) use renewal_window::RenewalWindow;
+pub use renewal_window::RenewalWindow;
 pub use signer::{CommandFailure, FailureCause, SignCommand, Signers};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
 use quorate_engine::value::{Type, Value};
+use quorate_transport::error::chain;
 use time::OffsetDateTime;
 
 use self::profile::Identity;
 use crate::attrs;
 use crate::attrs::typed::attributes;
 use crate::tls::{self, AuthorityError, Certificate, CertificateInfo, KeyAlgorithm, constraints};
-use crate::transport::error::chain;
 
-pub(crate) use self::ca::Ca;
+pub use self::ca::Ca;
 
 /// The mode of a certificate file, as in kubeadm.
 const CERT_MODE: u32 = 0o644;

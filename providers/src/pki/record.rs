@@ -10,12 +10,7 @@ use crate::tls::{Certificate, CertificateInfo, bundle};
 
 /// Returns the record of a certificate. `pem` has the certificate and its chain, and `cas` the
 /// certificates among which its issuer is.
-pub(crate) fn record(
-    name: String,
-    info: &CertificateInfo,
-    pem: &str,
-    cas: &str,
-) -> IssuedCertificate {
+pub fn record(name: String, info: &CertificateInfo, pem: &str, cas: &str) -> IssuedCertificate {
     let ca = bundle::issuer(cas, pem).and_then(|ca| ca.info().ok());
     IssuedCertificate {
         name,

@@ -15,7 +15,7 @@ pub(super) const RENEW_BELOW_PERCENT: i32 = 30;
 
 /// The time before its expiry during which a certificate is due for renewal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct RenewalWindow(pub(super) Duration);
+pub struct RenewalWindow(pub(super) Duration);
 
 impl RenewalWindow {
     /// Returns the default window of a certificate whose successor will have this lifetime.

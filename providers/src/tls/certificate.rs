@@ -202,7 +202,7 @@ impl Certificate {
     }
 
     /// True if this certificate's issuer is the subject of `ca`. The signature is not checked.
-    pub(crate) fn names_as_issuer(&self, ca: &Self) -> bool {
+    pub fn names_as_issuer(&self, ca: &Self) -> bool {
         let Ok(certificate) = self.parse() else { return false };
         let Ok(ca) = ca.parse() else { return false };
         certificate.issuer().as_raw() == ca.subject().as_raw()

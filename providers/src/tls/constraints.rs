@@ -78,7 +78,7 @@ pub(crate) fn check_leaf(path: &[Certificate], leaf: &Template) -> Result<(), Au
 
 /// True unless the CA's name constraints exclude a name. webpki decides, by verifying a throwaway
 /// self-signed certificate under those constraints.
-pub(crate) fn permits(ca: &Certificate, name: &AltName) -> bool {
+pub fn permits(ca: &Certificate, name: &AltName) -> bool {
     let verify = || {
         let name_constraints = webpki::anchor_from_trusted_cert(ca.der()).ok()?.name_constraints?;
         let mut params = CertificateParams::default();

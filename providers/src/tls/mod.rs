@@ -37,8 +37,8 @@ mod authority;
 pub mod bundle;
 mod certificate;
 mod certificate_profile;
-pub(crate) mod constraints;
-pub(crate) mod crl;
+pub mod constraints;
+pub mod crl;
 mod key;
 mod signing_request;
 

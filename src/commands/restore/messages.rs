@@ -8,11 +8,11 @@ use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::quorum::majority;
 use quorate_engine::world::Host;
+use quorate_operations::backup::dating::Dating;
+use quorate_operations::backup::snapshot_file::Snapshot;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::restore::{Origin, Preview, Proposal, Survey};
 use quorate_providers::etcd::KnownMember;
-use quorate_providers::etcd::backup::dating::Dating;
-use quorate_providers::etcd::backup::snapshot_file::Snapshot;
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::restore::{Origin, Preview, Proposal, Survey};
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;

@@ -9,18 +9,18 @@ use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::{KnownBackup, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-use quorate_providers::etcd::backup::bucket::{AccessKey, Bucket, Opened};
-use quorate_providers::etcd::backup::dating::Dating;
-use quorate_providers::etcd::backup::download;
-use quorate_providers::etcd::backup::latest::Candidates;
-use quorate_providers::etcd::backup::list::{SnapshotLocation, confirmed_hash};
-use quorate_providers::etcd::backup::manifest::Manifest;
-use quorate_providers::etcd::backup::snapshot_file::{
+use quorate_operations::backup::bucket::{AccessKey, Bucket, Opened};
+use quorate_operations::backup::dating::Dating;
+use quorate_operations::backup::download;
+use quorate_operations::backup::latest::Candidates;
+use quorate_operations::backup::list::{SnapshotLocation, confirmed_hash};
+use quorate_operations::backup::manifest::Manifest;
+use quorate_operations::backup::snapshot_file::{
     OpenSnapshot, Snapshot, remote, timestamp_in_name,
 };
-use quorate_providers::etcd::backup::source::{CatalogEntry, SnapshotSource};
+use quorate_operations::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd_api::DataHash;
-use quorate_providers::transport::Hosts;
+use quorate_transport::Hosts;
 
 use crate::backend::WORKING_DIR;
 use crate::commands::init;

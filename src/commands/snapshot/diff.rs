@@ -1,8 +1,8 @@
 //! The command `quorate snapshot diff`.
 
 use clap::{Args as ClapArgs, ValueHint};
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::contents::compare;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::contents::compare;
 
 use super::input::{Inputs, is_downloaded};
 use crate::audit;

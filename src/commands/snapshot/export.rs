@@ -13,13 +13,13 @@ use quorate_engine::apply::Halt;
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::LockedState;
-use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::contents::namespace::{
+use quorate_operations::backup::snapshot_file::OpenSnapshot;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::contents::namespace::{
     NamespaceExport, Sandbox, Selector, StoredNamespace,
 };
-use quorate_providers::etcd::contents::prefix;
-use quorate_providers::transport::Hosts;
+use quorate_operations::contents::prefix;
+use quorate_transport::Hosts;
 
 use super::input::Inputs;
 use super::is_visible_to_git;

@@ -6,11 +6,11 @@ use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
-use quorate_providers::etcd::backup::bucket::Bucket;
-use quorate_providers::etcd::backup::save;
-use quorate_providers::etcd::backup::snapshot_file::OpenSnapshot;
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::transport::Hosts;
+use quorate_operations::backup::bucket::Bucket;
+use quorate_operations::backup::save;
+use quorate_operations::backup::snapshot_file::OpenSnapshot;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_transport::Hosts;
 
 use super::catalog::Catalog;
 use super::{configured_clusters, healthy_source};

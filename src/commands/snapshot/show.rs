@@ -1,8 +1,8 @@
 //! The command `quorate snapshot show`.
 
 use clap::{Args as ClapArgs, ValueHint};
-use quorate_providers::etcd::backup::source::SnapshotSource;
-use quorate_providers::etcd::contents::usage_of;
+use quorate_operations::backup::source::SnapshotSource;
+use quorate_operations::contents::usage_of;
 
 use super::input::{Inputs, is_downloaded};
 use crate::audit;

@@ -594,7 +594,7 @@ fn client_urls(observed: &ObservedCluster) -> BTreeSet<String> {
 }
 
 /// Returns a comparison of the data of all members.
-pub(crate) fn compare_data(observed: &ObservedCluster) -> Box<CompareData> {
+pub fn compare_data(observed: &ObservedCluster) -> Box<CompareData> {
     let members = observed.members.iter();
     let addrs =
         members.filter_map(|(addr, member)| Some((name_of(member)?.into(), addr.to_string())));
@@ -602,7 +602,7 @@ pub(crate) fn compare_data(observed: &ObservedCluster) -> Box<CompareData> {
 }
 
 /// Returns the endpoints of all members, reached from the host of the member `object`.
-pub(crate) fn endpoints_from(observed: &ObservedCluster, object: &Value) -> Option<Endpoints> {
+pub fn endpoints_from(observed: &ObservedCluster, object: &Value) -> Option<Endpoints> {
     Some(Endpoints {
         host: attrs::host(object).ok()?,
         credentials: probe::credentials(object),
@@ -723,7 +723,7 @@ fn next_step(observed: &ObservedCluster) -> Option<NextStep> {
 /// The error for a member that cannot be created or changed while the cluster's status is unknown.
 /// A new member could bootstrap a second cluster, and a restart could cost a quorum that Quorate
 /// cannot see. `what` names the member and what did not happen to it.
-pub(crate) fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal {
+pub fn unknown_status(what: &str, observed: &ObservedCluster) -> Refusal {
     let (because, help) = match &observed.condition {
         ClusterCondition::Unknown(names) => (
             format!("the hosts of {} are unreachable and may hold a cluster", names.join(", ")),

@@ -16,7 +16,7 @@ use crate::kube::release::DATA_DIR;
 /// Certificates are backdated by this much, so that they are valid on hosts with a slow clock.
 const MAX_CLOCK_SKEW_MS: i64 = 300_000;
 /// etcd preallocates two 64 MB WAL files before it writes anything.
-pub(crate) const MIN_FREE_BYTES: u64 = 200_000_000;
+pub const MIN_FREE_BYTES: u64 = 200_000_000;
 const MIN_FREE_MIB: i64 = (MIN_FREE_BYTES >> 20).cast_signed();
 
 /// Checks whether a host is ready for a member. `unit` may already be running that member.
@@ -92,12 +92,7 @@ pub(crate) fn small_disk((Ask { host, query }, reply): (&Ask, &Reply)) -> Option
 }
 
 /// Returns an error if the disk that a member would use for `path` has less than `needed` bytes.
-pub(crate) fn lack_of_space(
-    host: &Host,
-    path: &str,
-    disk: &Disk,
-    needed: u64,
-) -> Option<Diagnostic> {
+pub fn lack_of_space(host: &Host, path: &str, disk: &Disk, needed: u64) -> Option<Diagnostic> {
     if disk.free >= needed {
         return None;
     }

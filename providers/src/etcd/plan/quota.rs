@@ -10,7 +10,8 @@ use super::{MemberPlan, Prior};
 use crate::etcd::runner::Flags;
 use crate::etcd_api::alarm::DEFAULT_QUOTA;
 
-pub(crate) const FLAG: &str = "quota-backend-bytes";
+/// The flag that limits the size of the database, in bytes.
+pub const FLAG: &str = "quota-backend-bytes";
 
 /// Returns the quota in bytes. 0 selects the default, and a negative value disables the quota.
 fn parse(value: Option<&str>) -> u64 {
@@ -51,7 +52,7 @@ impl MemberPlan<'_> {
 }
 
 /// Refuses to restore a snapshot of `size` bytes that exceeds the quota of a member.
-pub(crate) fn check_snapshot(name: &str, flags: &Flags, size: u64) -> Result<(), Diagnostic> {
+pub fn check_snapshot(name: &str, flags: &Flags, size: u64) -> Result<(), Diagnostic> {
     let quota = parse(flags.get(FLAG).map(String::as_str));
     if size < quota {
         return Ok(());

@@ -18,14 +18,19 @@ use crate::etcd::wait::{self, Identity, Probe};
 use crate::etcd_api::Call;
 
 /// A member in the state, with its entry in the member list of its running cluster.
-pub(crate) struct ListedObject<'a> {
+pub struct ListedObject<'a> {
+    /// The member's attributes in the state.
     pub object: &'a Value,
+    /// What the member has reported about itself.
     pub probe: Option<&'a ProbeResult>,
+    /// Its entry in the member list.
     pub listed: &'a Member,
+    /// The cluster that lists it.
     pub cluster: &'a ObservedCluster,
 }
 
 impl ListedObject<'_> {
+    /// Returns the restart, for the quorum check.
     pub fn change(&self) -> MemberChange {
         let Member { name, peer_url, .. } = self.listed;
         MemberChange::new(MemberChangeKind::Restart, name, peer_url)
@@ -38,6 +43,7 @@ impl ListedObject<'_> {
         Ok(before_restart(&self.change(), self.listed, &probe, &cluster, Vec::new()))
     }
 
+    /// Returns the step that checks the member's data directory.
     pub fn verify_data_dir(&self) -> Result<Step, Refusal> {
         Ok(self.queries()?.verify_data_dir())
     }

@@ -8,6 +8,7 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::quorum::{Member, ObservedCluster, ProbeResult};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Query, Step};
+use quorate_transport::path::parent;
 
 use super::{MemberPlan, Prior};
 use crate::attrs;
@@ -19,7 +20,6 @@ use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::wait::{self, Probe};
 use crate::host::files::{self, WantedFile, is_moved};
-use crate::transport::path::parent;
 
 /// Returns the previous contents of a member's startup files, or `None` if any is unknown. An entry
 /// is `None` if the file did not exist: an adopted member may have one file where a module has two.

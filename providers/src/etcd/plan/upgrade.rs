@@ -279,12 +279,12 @@ fn downgrade_warning(old: EtcdRelease, new: EtcdRelease) -> Diagnostic {
 }
 
 /// Returns the major and minor version of a release.
-pub(crate) fn minor(release: EtcdRelease) -> Minor {
+pub fn minor(release: EtcdRelease) -> Minor {
     (release.major, release.minor)
 }
 
 /// Returns the major and minor version of an image or a package.
-pub(crate) fn minor_of(image: &str) -> Option<Minor> {
+pub fn minor_of(image: &str) -> Option<Minor> {
     release_in(image).map(minor)
 }
 

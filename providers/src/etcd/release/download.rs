@@ -41,7 +41,7 @@ fn buffer_for(size: u64) -> Vec<u8> {
 async fn http_get(url: &str, progress: Progress<'_>) -> Result<Vec<u8>, String> {
     use std::time::Duration;
 
-    let reason = |error: reqwest::Error| crate::transport::error::chain(&error.without_url());
+    let reason = |error: reqwest::Error| quorate_transport::error::chain(&error.without_url());
     let client = reqwest::Client::builder().user_agent("quorate");
     let client = client.https_only(url.starts_with("https:"));
     let client = client.connect_timeout(Duration::from_secs(10));

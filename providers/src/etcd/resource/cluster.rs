@@ -25,6 +25,7 @@ use quorate_engine::quorum::{ClusterId, ObservedCluster, majority};
 use quorate_engine::value::{Text, Type, Value};
 use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
+use quorate_transport::connection::connection_type;
 
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
@@ -36,7 +37,6 @@ use crate::etcd_api::{self, Call, Credentials, MemberList, Poll, Status};
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubelet::failure_log;
 use crate::rules::no_path;
-use crate::transport::connection::connection_type;
 use crate::{attrs, import_id};
 
 /// The timeout for a new cluster, which may have to pull all images first.
@@ -48,7 +48,7 @@ const MEMBERS: &str = "members";
 
 record! {
     /// Scheduled snapshots on each host: their directory, and the name of the timer and service.
-    pub(crate) struct Snapshots {
+    pub struct Snapshots {
         directory: String,
         unit: String,
     }
@@ -56,7 +56,7 @@ record! {
 
 record! {
     /// The bucket that the hosts upload snapshots to. Without an endpoint, it is on AWS.
-    pub(crate) struct S3 {
+    pub struct S3 {
         bucket: String,
         prefix: String,
         region: String,
@@ -67,7 +67,7 @@ record! {
 
 attributes! {
     /// The attributes of a cluster, other than `members`.
-    pub(crate) struct ClusterAttrs {
+    pub struct ClusterAttrs {
         /// Path of the etcd CA certificate on each member's host.
         optional ca_file: String [validated_by(no_path)] = Credentials::healthcheck(CERTIFICATES_DIR).ca_file,
         /// Path of the client certificate that Quorate uses to query etcd, on each member's host.
@@ -368,10 +368,13 @@ fn verify_import(id: &str, replies: &[Reply]) -> Option<[(&'static str, Value); 
 }
 
 /// A member, as given in the `members` attribute.
-pub(crate) struct MemberEndpoint {
+pub struct MemberEndpoint {
+    /// The member's name.
     pub name: Text,
+    /// The host that the member runs on.
     pub host: Host,
     is_on_directory_host: bool,
+    /// The URL at which it serves clients.
     pub client_url: String,
     health_url: Option<String>,
 }
@@ -394,13 +397,13 @@ impl MemberEndpoint {
 }
 
 /// The members, sorted by name.
-pub(crate) fn members(object: &Value) -> Vec<MemberEndpoint> {
+pub fn members(object: &Value) -> Vec<MemberEndpoint> {
     let entries = object.attr(MEMBERS).and_then(Value::entries).into_iter().flatten();
     entries.filter_map(|(name, value)| MemberEndpoint::of(name, value)).collect()
 }
 
 /// Returns true if an `etcd_cluster` object has this member.
-pub(crate) fn has_member(object: &Value, member: &MemberHost) -> bool {
+pub fn has_member(object: &Value, member: &MemberHost) -> bool {
     members(object).iter().any(|listed| {
         listed.host.name == member.host.name && member.endpoint.as_ref() == Some(&listed.client_url)
     })

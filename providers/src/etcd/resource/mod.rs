@@ -1,5 +1,5 @@
 //! The resource types `etcd_static_pod`, `etcd_service` and `etcd_cluster`.
 
-pub(super) mod cluster;
+pub mod cluster;
 mod import;
 pub(super) mod member;

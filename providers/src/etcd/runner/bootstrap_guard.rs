@@ -5,12 +5,12 @@
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, WantContent};
+use quorate_transport::path::parent;
 
 use crate::attrs;
 use crate::attrs::typed::attributes;
 use crate::etcd::spec::member;
 use crate::host::files::{self, WantedFile};
-use crate::transport::path::parent;
 
 attributes! {
     /// The drop-in as it is on the host.

@@ -13,12 +13,12 @@ use crate::etcd::spec::flags::GUARD_URL;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 
 /// Returns the runner of a member.
-pub(crate) fn of(object: &Value) -> &'static dyn Runner {
+pub fn of(object: &Value) -> &'static dyn Runner {
     if systemd::has_unit(object) { &Systemd } else { &Kubelet }
 }
 
 /// Returns a member's flags, even if its startup files are not known yet.
-pub(crate) fn flags_of(object: &Value) -> Flags {
+pub fn flags_of(object: &Value) -> Flags {
     let planned = || of(object).member(object).into_iter().flat_map(|member| member.flags());
     let planned = || planned().map(|flag| (flag.name, flag.value)).collect();
     of(object).known_flags(object).unwrap_or_else(planned)

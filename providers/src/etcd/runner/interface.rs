@@ -11,13 +11,13 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::provider::schema::{Attr, Schema};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
+use quorate_transport::connection::connection_type;
 
 use crate::attrs;
 use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas};
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::host::{files, steps};
-use crate::transport::connection::connection_type;
 
 /// The timeout for mounting an image.
 const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -25,13 +25,16 @@ const MOUNT_TIMEOUT: Duration = Duration::from_secs(60);
 const MOUNT_POINT: &str = "/run/quorate-etcd";
 
 /// etcd flags, keyed by name without the leading dashes.
-pub(crate) type Flags = BTreeMap<String, String>;
+pub type Flags = BTreeMap<String, String>;
 
 /// A file that starts a member. Its content is also an attribute of the object.
 #[derive(Debug)]
-pub(crate) struct StartupFile {
+pub struct StartupFile {
+    /// The attribute that holds the file's content.
     pub attr: &'static str,
+    /// The absolute path on the host.
     pub path: String,
+    /// The permission bits.
     pub mode: u32,
     /// The user and group: `root:root`.
     pub owner: String,
@@ -41,7 +44,7 @@ pub(crate) struct StartupFile {
 
 /// A directory with `etcd`, `etcdctl` and, since etcd 3.6, `etcdutl`.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Binaries {
+pub struct Binaries {
     /// Steps that make the binaries available.
     pub before: Vec<Step>,
     /// The directory that contains the binaries.
@@ -52,13 +55,15 @@ pub(crate) struct Binaries {
 
 /// The available runners.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum RunnerKind {
+pub enum RunnerKind {
+    /// The member is a static pod.
     Kubelet,
+    /// The member is a systemd service.
     Systemd,
 }
 
 /// The supervisor that runs a member.
-pub(crate) trait Runner: fmt::Debug + Send + Sync {
+pub trait Runner: fmt::Debug + Send + Sync {
     /// Returns the schema of a member with this runner.
     fn schema(&self) -> Schema;
 
@@ -212,7 +217,7 @@ pub(crate) fn schema(
 }
 
 /// Returns the member's `--wal-dir`, if set.
-pub(crate) fn wal_dir(runner: &dyn Runner, object: &Value) -> Option<String> {
+pub fn wal_dir(runner: &dyn Runner, object: &Value) -> Option<String> {
     runner.known_flags(object)?.remove("wal-dir")
 }
 

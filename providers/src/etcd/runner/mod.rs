@@ -3,15 +3,15 @@
 pub(super) mod bootstrap_guard;
 mod dispatch;
 mod interface;
-pub(super) mod sandbox;
+pub mod sandbox;
 pub(super) mod static_pod;
-pub(super) mod systemd;
-pub(super) mod temporary;
-pub(super) mod test_pod;
-pub(super) mod throwaway_ca;
-pub(super) mod unit_settings;
+pub mod systemd;
+pub mod temporary;
+pub mod test_pod;
+pub mod throwaway_ca;
+pub mod unit_settings;
 
-pub(super) use self::dispatch::{
-    flags_of, has_bootstrap_guard, initial_size, is_guarded, of, wal_path,
-};
-pub(super) use self::interface::*;
+pub use self::dispatch::flags_of;
+pub use self::dispatch::of;
+pub(super) use self::dispatch::{has_bootstrap_guard, initial_size, is_guarded, wal_path};
+pub use self::interface::*;

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use quorate_transport::path::{below, parent};
+
 use crate::etcd::spec::flags::{Arg, EtcdMember};
-use crate::transport::path::{below, parent};
 
 /// The settings that do not depend on the member. See systemd.exec(5). etcd uses netlink to find
 /// the default route. Private `/tmp` and hidden homes would hide certificates that are kept there.
-pub(crate) const COMMON: &str = "NoNewPrivileges=yes
+pub const COMMON: &str = "NoNewPrivileges=yes
 ProtectSystem=strict
 ProtectHome=read-only
 PrivateDevices=yes
@@ -61,7 +62,7 @@ pub(super) fn other_directories(member: &EtcdMember) -> BTreeSet<String> {
 }
 
 /// Returns the absolute paths of the WAL directory, the log files and the sockets in these flags.
-pub(crate) fn written_paths<'f>(
+pub fn written_paths<'f>(
     flags: impl Iterator<Item = (&'f str, &'f str)>,
 ) -> impl Iterator<Item = &'f str> {
     let flags = flags.filter(|(name, _)| {

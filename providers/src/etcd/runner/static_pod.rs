@@ -16,6 +16,7 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step};
+use quorate_transport::error::chain;
 
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
 use super::test_pod;
@@ -28,7 +29,6 @@ use crate::etcd::wait;
 use crate::host::files;
 use crate::kube::pod::{ParsedPod, same_pod};
 use crate::kubelet::failure_log;
-use crate::transport::error::chain;
 use crate::{attrs, import_id};
 
 /// Runs a member as a static pod, which the kubelet starts and stops to match its manifest.

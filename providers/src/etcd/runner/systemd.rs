@@ -23,6 +23,7 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Expect, Host, Op, Query, Reply, Step, UnitVerb};
+use quorate_transport::path::parent;
 
 use super::bootstrap_guard::{self, Guard};
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
@@ -36,16 +37,15 @@ use crate::host::{files, unit};
 use crate::kube::release::DATA_DIR;
 use crate::kube::version::KubernetesVersion;
 use crate::rules::{no_account, no_path, no_path_in_unit, no_unit};
-use crate::transport::path::parent;
 
 /// How to remove a drop-in while keeping the member restartable at all times.
-pub(crate) const DROP_IN_HELP: &str = "Move the drop-in's settings into the unit or its settings file, \
+pub const DROP_IN_HELP: &str = "Move the drop-in's settings into the unit or its settings file, \
     delete the drop-in, and run `systemctl daemon-reload`. The member keeps running and gets the \
     same settings on its next start.";
 /// The package of Debian and Ubuntu that contains etcd.
 pub(crate) const PACKAGE: &str = "etcd-server";
 /// The binary of a distribution's package. Its version comes from the package manager.
-pub(crate) const PACKAGED_BINARY: &str = "/usr/bin/etcd";
+pub const PACKAGED_BINARY: &str = "/usr/bin/etcd";
 /// The state of a healthy unit.
 const RUNNING: &str = "active, enabled";
 /// Member attributes that apply only to static pods.
@@ -77,7 +77,7 @@ attributes! {
 
 attributes! {
     /// The TLS files that authenticate a member, its peers and its clients.
-    pub(crate) struct Certificates {
+    pub struct Certificates {
         /// Path of the CA certificate that members and clients trust.
         required ca_file: String [validated_by(no_path)],
         /// Path of the server certificate that the member presents to clients.
@@ -367,17 +367,17 @@ impl Runner for Systemd {
 }
 
 /// Returns the unit that runs a member, or `None` if systemd does not run it.
-pub(crate) fn unit_of(object: &Value) -> Option<&str> {
+pub fn unit_of(object: &Value) -> Option<&str> {
     attrs::text(object, Names::<Unit>::unit_name)
 }
 
 /// Returns the user that runs a member. Static pods run as root.
-pub(crate) fn running_user(object: &Value) -> String {
+pub fn running_user(object: &Value) -> String {
     user_of(object).unwrap_or_else(|| "root".to_owned())
 }
 
 /// Returns true if systemd runs the member.
-pub(crate) fn has_unit(object: &Value) -> bool {
+pub fn has_unit(object: &Value) -> bool {
     object.attr(Names::<Unit>::unit_name).is_some() && Unit::of(object).unit_name().is_some()
 }
 
@@ -398,7 +398,7 @@ pub(crate) fn is_binary_changed(prior: &Value, wanted: &Value) -> bool {
 }
 
 /// Returns the path of the binary, or `None` for a static pod.
-pub(crate) fn binary(object: &Value) -> Option<String> {
+pub fn binary(object: &Value) -> Option<String> {
     attrs::text(object, Names::<Unit>::binary).map(str::to_owned)
 }
 
@@ -411,7 +411,7 @@ pub(crate) fn binary_in_unit(object: &Value) -> Option<String> {
 }
 
 /// Returns the user that a member runs as, or `None` for a static pod.
-pub(crate) fn user_of(object: &Value) -> Option<String> {
+pub fn user_of(object: &Value) -> Option<String> {
     attrs::text(object, Names::<Unit>::user).map(str::to_owned)
 }
 

@@ -11,11 +11,13 @@ use quorate_engine::world::timeout::scaled;
 use super::Binaries;
 
 /// The peer URL. etcd creates a socket of this name in its working directory.
-pub(crate) const PEER_URL: &str = "unix://localhost:23800";
+pub const PEER_URL: &str = "unix://localhost:23800";
 
 /// The transient systemd unit of a temporary etcd.
-pub(crate) struct Etcd<'a> {
+pub struct Etcd<'a> {
+    /// The name of the systemd unit.
     pub unit: &'a str,
+    /// The user that etcd runs as.
     pub user: &'a str,
     /// The time after which systemd stops the unit, even if Quorate was interrupted.
     pub lifetime: Duration,
@@ -41,7 +43,7 @@ impl Etcd<'_> {
 }
 
 /// Returns the command line of the etcd in a directory, with `flags`.
-pub(crate) fn arguments(directory: &str, flags: &[String]) -> Vec<String> {
+pub fn arguments(directory: &str, flags: &[String]) -> Vec<String> {
     let start = [format!("{directory}/etcd"), format!("--listen-peer-urls={PEER_URL}")];
     [&start[..], flags].concat()
 }

@@ -30,7 +30,7 @@ pub(crate) fn manifest(member: &Value) -> Option<String> {
 }
 
 /// Returns the step that tests a member's host with the member's image.
-pub(crate) fn step(member: &Value) -> Option<Step> {
+pub fn step(member: &Value) -> Option<Step> {
     with_image(member, Inputs::of(member).image()?)
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn on_new_host(member: &Value, host: &Host) -> Vec<Step> {
 }
 
 /// Returns the step that tests a member's host with this image.
-pub(crate) fn with_image(member: &Value, image: String) -> Option<Step> {
+pub fn with_image(member: &Value, image: String) -> Option<Step> {
     let op = Op::TestPod { manifest: manifest(member)?, image };
     Some(Step::on(&attrs::host(member).ok()?, op))
 }

@@ -31,7 +31,7 @@ const ETCD_USER: &str = "root";
 
 /// The TLS files of one temporary etcd on 127.0.0.1, and of its only client.
 #[derive(Debug)]
-pub(crate) struct ThrowawayCa {
+pub struct ThrowawayCa {
     /// Belongs to root, and has the files that Quorate reads.
     directory: String,
     ca_certificate: Content,

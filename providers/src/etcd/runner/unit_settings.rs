@@ -10,7 +10,7 @@ const LIMIT: &str = "([0-9]+[KMGT]?|infinity)(:([0-9]+[KMGT]?|infinity))?";
 
 /// The accepted directives and their syntax, from systemd.exec(5) and systemd.resource-control(5).
 /// systemd ignores an invalid value.
-pub(crate) const DIRECTIVES: [(&str, &str); 19] = [
+pub const DIRECTIVES: [(&str, &str); 19] = [
     ("AllowedCPUs", CPUS),
     ("CPUAffinity", CPUS),
     ("CPUQuota", "[1-9][0-9]*%"),
@@ -37,7 +37,7 @@ fn matches(pattern: &str, text: &str) -> bool {
 }
 
 /// Validates `unit_settings`.
-pub(crate) fn no_directives(value: &Value) -> Option<String> {
+pub fn no_directives(value: &Value) -> Option<String> {
     value.entries()?.iter().find_map(|(name, value)| {
         let Some((_, pattern)) = DIRECTIVES.iter().find(|(known, _)| **known == **name) else {
             return Some(format!(
@@ -51,7 +51,7 @@ pub(crate) fn no_directives(value: &Value) -> Option<String> {
 }
 
 /// Validates `extra_envs`.
-pub(crate) fn no_environment(value: &Value) -> Option<String> {
+pub fn no_environment(value: &Value) -> Option<String> {
     let mut names = value.entries()?.keys();
     if let Some(name) = names.clone().find(|name| name.starts_with("ETCD_")) {
         return Some(format!("`{name}` is an etcd flag, which belongs in `extra_args`"));

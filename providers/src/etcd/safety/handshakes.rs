@@ -27,7 +27,7 @@ use crate::{attrs, pki};
 /// (RFC 2606), so no other certificate has a reason to contain it. A list of member names instead
 /// would restart every member on each membership change, and application certificates often
 /// contain `localhost`.
-pub(crate) const PEER_NAME: &str = "peer.etcd.invalid";
+pub const PEER_NAME: &str = "peer.etcd.invalid";
 
 type Object<'p> = &'p ScheduledObject<'p>;
 

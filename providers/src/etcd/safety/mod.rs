@@ -30,7 +30,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::ScheduledPlan;
 use quorate_engine::quorum::ClusterCondition;
 
-pub(crate) use self::handshakes::PEER_NAME;
+pub use self::handshakes::PEER_NAME;
 use self::model::Model;
 pub use self::safeguards::safeguards;
 use crate::kubeadm::untried_settings;

@@ -6,6 +6,7 @@ use quorate_engine::plan::ScheduledObject;
 use quorate_engine::quorum::{ObservedCluster, ProbeResult};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
+use quorate_transport::path::parent;
 
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -15,7 +16,6 @@ use crate::etcd::spec::member::{Inputs, Lifecycle, LoadedCas, LoadedPeerCas};
 use crate::etcd::topology::probe;
 use crate::host::keep_existing::KeepExistingConfig;
 use crate::kubeadm::UsedEtcd;
-use crate::transport::path::parent;
 
 /// A member or an API server.
 pub(super) struct Process<'p> {

@@ -1,5 +1,5 @@
 //! Plans that the planner does not produce, or only for handwritten configurations. The rest is
-//! tested through the modules, in `providers/tests/modules`.
+//! tested through the modules, in `simulator/tests/modules`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use quorate_engine::world::{Content, Expect, Op, Step, UnitVerb};
 use crate::attrs;
 use crate::host::files::{self, WantedFile};
 use crate::host::unit;
-use crate::registry::registry;
+use crate::registry::resource_types;
 use crate::testing::{host, host_value, list};
 
 const CA_FILE: &str = "/etc/kubernetes/pki/etcd/ca.crt";
@@ -128,7 +128,7 @@ fn with_plan<T>(
     down: &[(&str, &str)],
     check: fn(&ScheduledPlan<'_>) -> T,
 ) -> T {
-    let registry = registry();
+    let registry = resource_types();
     let members = objects.iter().filter(|object| registry.membership(&object.addr).is_some());
     fn name(object: &Object) -> Option<&str> {
         attrs::text(object.before.as_ref()?, "name")

@@ -10,7 +10,7 @@ use crate::attrs::typed::Attribute;
 
 /// The state of the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Data {
+pub enum Data {
     /// The directory contains member data.
     Present,
     /// The directory exists but contains no member data.
@@ -56,12 +56,12 @@ pub(crate) fn asks(host: &Host, data_dir: &str) -> [Ask; 2] {
 }
 
 /// Queries which processes use the data. etcd locks its database for as long as it runs.
-pub(crate) fn lock(data_dir: &str) -> Query {
+pub fn lock(data_dir: &str) -> Query {
     Query::Locked { path: database(data_dir) }
 }
 
 /// Returns the path of the database in a data directory.
-pub(crate) fn database(data_dir: &str) -> String {
+pub fn database(data_dir: &str) -> String {
     format!("{data_dir}/member/snap/db")
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn ask_for_content(data_dir: &str, wal_dir: String) -> [Query; 2] {
 
 /// Returns the bytes in use according to the first meta page, given the start of a bbolt database
 /// (`internal/common/meta.go`). The file can be larger: current releases preallocate 16 MiB.
-pub(crate) fn used_size(head: &[u8]) -> Option<u64> {
+pub fn used_size(head: &[u8]) -> Option<u64> {
     const MAGIC: u32 = 0xED0C_DAED;
     let u32_at = |offset: usize| Some(u32::from_le_bytes(*head.get(offset..)?.first_chunk()?));
     let pages = u64::from_le_bytes(*head.get(56..)?.first_chunk()?);
@@ -102,15 +102,10 @@ pub(crate) fn is_empty(log: &Reply, snap: &Reply) -> bool {
 }
 
 /// How plan steps describe a member's old data.
-pub(crate) const PREVIOUS: &str = "its previous data";
+pub const PREVIOUS: &str = "its previous data";
 
 /// Renames a member's data directory, and its WAL directory if that is separate.
-pub(crate) fn set_aside(
-    host: &Host,
-    data_dir: &str,
-    wal_dir: Option<String>,
-    what: &str,
-) -> Vec<Step> {
+pub fn set_aside(host: &Host, data_dir: &str, wal_dir: Option<String>, what: &str) -> Vec<Step> {
     let member = format!("{data_dir}/member");
     let log = wal_dir.filter(|log| !log.is_empty() && !log.starts_with(&format!("{member}/")));
     let aside = |path| Step::on(host, Op::SetAside { path, what: what.to_owned() });

@@ -26,7 +26,7 @@ use crate::tls::bundle;
 
 attributes! {
     /// The attributes that describe a member.
-    pub(crate) struct Inputs {
+    pub struct Inputs {
         /// The name of the member.
         required name: String,
         /// The IP address that the member listens on for clients, and by default for peers.
@@ -80,7 +80,7 @@ attributes! {
 
 attributes! {
     /// The CA bundle and the revocations that were in effect for a member when it last started.
-    pub(crate) struct LoadedCas {
+    pub struct LoadedCas {
         /// The content of the member's CA file. It records which CAs the process has loaded, so
         /// that no certificate is issued by another. A change of the CAs restarts the member.
         optional ca_certificate_pem: Given<Option<String>> [bookkeeping().same_when(has_same_cas)] = None,
@@ -127,7 +127,7 @@ attributes! {
 
 record! {
     /// The firewall on a member's host.
-    pub(crate) struct Firewall {
+    pub struct Firewall {
         table: String,
         unit: String,
     }
@@ -135,7 +135,7 @@ record! {
 
 attributes! {
     /// The lifecycle attributes of every member, regardless of its runner.
-    pub(crate) struct Lifecycle {
+    pub struct Lifecycle {
         /// If true, the data stays in place when the member is removed. Otherwise, removing the
         /// member renames its data directory, and `destroy` deletes it.
         optional keep_data: bool = false,
@@ -314,12 +314,12 @@ fn is_same_pod(a: &Value, b: &Value) -> bool {
 }
 
 /// Returns a member's name, even if other attributes are unknown.
-pub(crate) fn name(object: &Value) -> Result<String, Refusal> {
+pub fn name(object: &Value) -> Result<String, Refusal> {
     typed::read(object, Names::<Inputs>::name, [])
 }
 
 /// Returns a member's data directory, even if other attributes are unknown.
-pub(crate) fn data_dir(object: &Value) -> Result<String, Refusal> {
+pub fn data_dir(object: &Value) -> Result<String, Refusal> {
     typed::read(object, Names::<Inputs>::data_dir, [DATA_DIR.to_owned()])
 }
 
@@ -378,7 +378,7 @@ pub(crate) fn ports(object: &Value) -> Result<Ports, Refusal> {
 }
 
 /// Returns the address and the port at which a member listens for its peers.
-pub(crate) fn peer_socket(object: &Value) -> Option<SocketAddr> {
+pub fn peer_socket(object: &Value) -> Option<SocketAddr> {
     let (address, network) = network(object).ok()?;
     Some((network.peer_address.unwrap_or(address), ports(object).ok()?.peer).into())
 }
@@ -399,7 +399,7 @@ pub(crate) fn check_ports_unchanged(prior: &Value, wanted: &Value) -> Result<(),
 }
 
 /// Returns the configured data directory, and the WAL directory if there is a separate one.
-pub(crate) fn storage_dirs(object: &Value) -> Vec<String> {
+pub fn storage_dirs(object: &Value) -> Vec<String> {
     let wal_dir = attrs::text_map(object, Names::<Inputs>::extra_args).remove("wal-dir");
     data_dir(object).into_iter().chain(wal_dir.filter(|dir| dir.starts_with('/'))).collect()
 }

@@ -1,6 +1,6 @@
 //! The specification of a member: attributes, flags, version, generated files and their lints.
 
-pub(super) mod data_dir;
+pub mod data_dir;
 mod flag_table;
 pub mod flags;
 pub mod lint;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use quorate_transport::script::parse_environment_file;
 use serde_json::{Map, Value};
 
 use super::flag_table::{Kind, flag_names, kind};
@@ -13,7 +14,6 @@ use super::flags::Arg;
 use super::version::EtcdRelease;
 use crate::kube::duration::parse_duration;
 use crate::kube::yaml;
-use crate::transport::script::parse_environment_file;
 
 const CLIENT: &str = "client-transport-security";
 const PEER: &str = "peer-transport-security";

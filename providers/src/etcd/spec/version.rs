@@ -40,7 +40,7 @@ impl EtcdRelease {
     }
 
     /// Returns the newest known patch release of the same minor version, or else this release.
-    pub(crate) fn newest(self) -> EtcdRelease {
+    pub fn newest(self) -> EtcdRelease {
         self.known_minor().and_then(|minor| self.sibling(&minor.newest)).unwrap_or(self)
     }
 
@@ -102,7 +102,7 @@ impl fmt::Display for EtcdRelease {
 }
 
 /// Parses the etcd release from an image tag or a package version.
-pub(crate) fn release_in(image: &str) -> Option<EtcdRelease> {
+pub fn release_in(image: &str) -> Option<EtcdRelease> {
     tag_of(image).parse().ok().map(|version: EtcdVersion| version.release())
 }
 

@@ -50,7 +50,7 @@ pub(crate) fn by_cluster<'p>(
 }
 
 /// Returns true for the resource type of a member.
-pub(crate) fn is_member(kind: &str) -> bool {
+pub fn is_member(kind: &str) -> bool {
     matches!(kind, "etcd_static_pod" | "etcd_service")
 }
 

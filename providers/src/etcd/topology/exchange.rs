@@ -7,7 +7,7 @@
 use quorate_engine::world::{self, Host, Look, Query, Reply, WorldError};
 
 /// Returns the reply to a query.
-pub(crate) type Ask<'a> = dyn FnMut(Query) -> Reply + 'a;
+pub type Ask<'a> = dyn FnMut(Query) -> Reply + 'a;
 
 fn queries<T>(read: impl Fn(&mut Ask<'_>) -> T) -> Vec<Query> {
     let mut queries = Vec::new();
@@ -47,7 +47,7 @@ fn never_sent(query: &Query) -> Reply {
 }
 
 /// Sends the queries of `read` to a host, and runs it with the replies.
-pub(crate) async fn in_one_round_trip<T>(
+pub async fn in_one_round_trip<T>(
     look: &dyn Look,
     host: &Host,
     read: impl Fn(&mut Ask<'_>) -> T,
@@ -56,11 +56,7 @@ pub(crate) async fn in_one_round_trip<T>(
 }
 
 /// Sends one query to a host.
-pub(crate) async fn ask_one(
-    look: &dyn Look,
-    host: &Host,
-    query: Query,
-) -> Result<Reply, WorldError> {
+pub async fn ask_one(look: &dyn Look, host: &Host, query: Query) -> Result<Reply, WorldError> {
     in_one_round_trip(look, host, |ask| ask(query.clone())).await
 }
 

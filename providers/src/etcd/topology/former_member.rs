@@ -18,9 +18,12 @@ use crate::etcd_api::{self, Call, Status};
 use crate::tls::bundle;
 
 /// A member in the record of a lost host.
-pub(crate) struct FormerMember<'m> {
+pub struct FormerMember<'m> {
+    /// Its address in the record of the lost host.
     pub addr: &'m InstanceAddr,
+    /// The member's attributes in the state.
     pub attrs: &'m Value,
+    /// Where it served and kept its data.
     pub at: Location,
     ids: Option<&'m MemberIds>,
     cluster_record: Option<&'m ClusterRecord>,
@@ -110,15 +113,17 @@ fn remains(owner: Option<DataOwner>, ca_file: CaFile, probe: &ProbeResult) -> Re
 }
 
 /// A former member that has been seen again.
-pub(crate) struct Returned<'m> {
+pub struct Returned<'m> {
+    /// The member as the state records it.
     pub member: FormerMember<'m>,
+    /// What its host still has of it.
     pub remains: Remains,
     /// False if only the hosts of other members can reach it.
     pub accepts_ssh: bool,
 }
 
 /// Queries the former members' hosts briefly, and the members from `peers`. Omits the silent ones.
-pub(crate) async fn returned<'m>(
+pub async fn returned<'m>(
     look: &dyn Look,
     members: &'m [ClusterObject],
     peers: &[MemberHost],
@@ -130,7 +135,7 @@ pub(crate) async fn returned<'m>(
 
 /// Returns the former members of a cluster that serve a second one. `current` has the address and
 /// the peer URL of each member of the cluster.
-pub(crate) async fn serving_beside(
+pub async fn serving_beside(
     look: &dyn Look,
     mut former: Vec<ClusterObject>,
     current: &[(&InstanceAddr, &Text)],

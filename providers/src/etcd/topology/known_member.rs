@@ -31,11 +31,16 @@ pub struct KnownMember {
     pub release: Option<EtcdRelease>,
     /// The address of the member's host.
     pub address: Text,
-    pub(crate) identity: MemberIdentity,
-    pub(crate) peer_url: Text,
-    pub(crate) credentials: Credentials,
-    pub(crate) data_dir: String,
-    pub(crate) wal_dir: String,
+    /// What matches the member with its entry in the member list.
+    pub identity: MemberIdentity,
+    /// Its advertised peer URL.
+    pub peer_url: Text,
+    /// The client's TLS files on the host.
+    pub credentials: Credentials,
+    /// The data directory on the host.
+    pub data_dir: String,
+    /// The directory of the write-ahead log.
+    pub wal_dir: String,
 }
 
 impl KnownMember {

@@ -47,12 +47,12 @@ pub fn find_cluster(
 }
 
 /// Returns true if `-target` is not given, or selects this object.
-pub(crate) fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
+pub fn is_selected(addr: &InstanceAddr, targets: &[Target]) -> bool {
     targets.is_empty() || targets.iter().any(|target| target.contains(addr))
 }
 
 /// Returns the members in the state.
-pub(crate) fn recorded(state: &State, registry: &Registry) -> Members {
+pub fn recorded(state: &State, registry: &Registry) -> Members {
     let mut members = Members::new();
     for (addr, object) in state.objects.iter() {
         if registry.membership(addr).is_some() {
@@ -65,7 +65,7 @@ pub(crate) fn recorded(state: &State, registry: &Registry) -> Members {
 }
 
 /// Groups members into clusters, and returns the only one that `targets` select.
-pub(crate) fn select(
+pub fn select(
     members: &Members,
     registry: &Registry,
     targets: &[Target],
@@ -111,7 +111,7 @@ struct Candidate {
 }
 
 /// Reads a member from these attributes, with the IDs that the state records for it.
-pub(crate) fn known(
+pub fn known(
     addr: &InstanceAddr,
     object: Option<&Value>,
     member: &ObservedMember,

@@ -26,7 +26,8 @@ use crate::host::files;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
 
-pub(crate) const HEARTBEAT: &str = "heartbeat-interval";
+/// The flag that sets the time between Raft heartbeats, in milliseconds.
+pub const HEARTBEAT: &str = "heartbeat-interval";
 
 /// A host that runs a member, with the settings needed to query etcd from it.
 #[derive(Clone, Debug)]
@@ -34,61 +35,62 @@ pub struct MemberHost {
     /// The host.
     pub host: Host,
     /// The address of the member's object, if it is in the state.
-    pub(crate) addr: Option<InstanceAddr>,
+    pub addr: Option<InstanceAddr>,
     /// True if a change is unfinished, so that the host may not match these settings.
-    pub(crate) is_changing: bool,
+    pub is_changing: bool,
     /// True if the host is not in the state, and has `etcd.service` but no etcd process from which
     /// to read the settings. The paths are then only kubeadm's defaults.
-    pub(crate) is_idle_unit: bool,
+    pub is_idle_unit: bool,
     /// True on a directory host, where no etcd runs.
     pub is_on_directory_host: bool,
     /// The user that etcd runs as, unless that is root or unknown.
-    pub(crate) user: Option<String>,
+    pub user: Option<String>,
     /// The user that an unfinished change gives the data to.
-    pub(crate) next_user: Option<String>,
+    pub next_user: Option<String>,
     /// The directory of the scheduled snapshots, if there are any.
-    pub(crate) snapshot_dir: Option<String>,
+    pub snapshot_dir: Option<String>,
     /// The member's name, or the host's name if the member is not in the state.
-    pub(crate) name: String,
+    pub name: String,
     /// What the state knows about the member's identity.
-    pub(crate) identity: MemberIdentity,
+    pub identity: MemberIdentity,
     /// The names of all configured members of its cluster, as of the last apply.
-    pub(crate) peers: BTreeSet<String>,
+    pub peers: BTreeSet<String>,
     /// The member's client URL, or `None` if it must be discovered on the host.
-    pub(crate) endpoint: Option<String>,
-    pub(crate) credentials: Credentials,
+    pub endpoint: Option<String>,
+    /// The client's TLS files on the host.
+    pub credentials: Credentials,
     /// The TLS files that the member uses with its peers, if they are known.
-    pub(crate) peer_credentials: Option<Credentials>,
+    pub peer_credentials: Option<Credentials>,
     /// The `--initial-cluster` of a running member that is not in the state.
-    pub(crate) initial_cluster: String,
+    pub initial_cluster: String,
     /// The query for the metrics on loopback, which need no certificate.
-    pub(crate) local_metrics: Option<Query>,
+    pub local_metrics: Option<Query>,
     /// The query for the member's metrics, if it also serves them apart from its client URL.
-    pub(crate) metrics: Option<Query>,
+    pub metrics: Option<Query>,
     /// The member's data directory.
-    pub(crate) data_dir: String,
+    pub data_dir: String,
     /// The certificate files whose expiry is reported.
-    pub(crate) certificates: Vec<String>,
+    pub certificates: Vec<String>,
     /// The query for the member's recent logs.
-    pub(crate) log: Query,
+    pub log: Query,
     /// The heartbeat interval.
-    pub(crate) heartbeat: Duration,
+    pub heartbeat: Duration,
     /// True if the state shows that the member could bootstrap again after losing its data.
-    pub(crate) lacks_bootstrap_guard: bool,
+    pub lacks_bootstrap_guard: bool,
     /// The query for the drop-in that guards a member under systemd.
-    pub(crate) guard_drop_in: Option<Query>,
+    pub guard_drop_in: Option<Query>,
     /// The path of a static pod's manifest, which `kubeadm upgrade` may have replaced.
-    pub(crate) manifest: Option<String>,
+    pub manifest: Option<String>,
     /// The unit that loads the firewall rules, if there are any.
-    pub(crate) firewall_unit: Option<String>,
+    pub firewall_unit: Option<String>,
     /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
-    pub(crate) expects_compaction: bool,
+    pub expects_compaction: bool,
     /// The directory of the write-ahead log, if it is known.
-    pub(crate) wal_dir: Option<String>,
+    pub wal_dir: Option<String>,
     /// What the member needs from its host in order to start again.
-    pub(crate) start_needs: Vec<StartNeed>,
+    pub start_needs: Vec<StartNeed>,
     /// The state's record of the member's cluster.
-    pub(crate) cluster_record: Option<ClusterRecord>,
+    pub cluster_record: Option<ClusterRecord>,
 }
 
 impl MemberHost {
@@ -98,7 +100,7 @@ impl MemberHost {
     }
 
     /// Returns the host of a member in the state, or `None` for any other object.
-    pub(crate) fn recorded(object: &ClusterObject) -> Option<MemberHost> {
+    pub fn recorded(object: &ClusterObject) -> Option<MemberHost> {
         let mut host = MemberHost::of(&object.attrs)?;
         host.identity.id.clone_from(&object.id);
         Some(MemberHost {
@@ -181,13 +183,13 @@ impl MemberHost {
     }
 
     /// Returns where the member runs, if it has these client URLs.
-    pub(crate) fn at(&self, endpoints: Vec<String>) -> Location {
+    pub fn at(&self, endpoints: Vec<String>) -> Location {
         let MemberHost { host, credentials, data_dir, wal_dir, .. } = self.clone();
         Location { host, endpoints, credentials, data_dir, wal_dir }
     }
 
     /// Returns true if both members are recorded or configured as one cluster.
-    pub(crate) fn is_peer_of(&self, other: &MemberHost) -> bool {
+    pub fn is_peer_of(&self, other: &MemberHost) -> bool {
         if self.cluster_record.is_some() && self.cluster_record == other.cluster_record {
             return true;
         }
@@ -199,7 +201,7 @@ impl MemberHost {
 
     /// Returns true if the member has been part of a recorded cluster, and so should have data. A
     /// member whose join was interrupted may never have started.
-    pub(crate) fn has_served(&self) -> bool {
+    pub fn has_served(&self) -> bool {
         if self.identity.id.is_some() {
             return true;
         }
@@ -207,8 +209,13 @@ impl MemberHost {
     }
 
     /// Returns the standing of a cluster for this member. It is unknown without a state.
-    pub(crate) fn standing(&self, id: &ClusterId) -> Standing {
+    pub fn standing(&self, id: &ClusterId) -> Standing {
         self.cluster_record.as_ref().map_or(Standing::Unknown, |record| record.standing(id))
+    }
+
+    /// Returns the host and the data directory, which together tell the member from any other.
+    pub fn location(&self) -> (Host, String) {
+        (self.host.clone(), self.data_dir.clone())
     }
 }
 
@@ -230,7 +237,7 @@ fn certificate_files(member: &Value) -> Option<Vec<String>> {
 }
 
 /// Returns the query for the metrics of a member whose client URL serves no HTTP.
-pub(crate) fn metrics_query(
+pub fn metrics_query(
     host: &Host,
     credentials: &Credentials,
     flag: impl Fn(&str) -> Option<String>,
@@ -244,12 +251,12 @@ pub(crate) fn metrics_query(
 }
 
 /// Parses `--heartbeat-interval`, in milliseconds. etcd's default is 100.
-pub(crate) fn heartbeat(flag: Option<&str>) -> Duration {
+pub fn heartbeat(flag: Option<&str>) -> Duration {
     Duration::from_millis(flag.and_then(|text| text.parse().ok()).unwrap_or(100))
 }
 
 /// Returns the certificate paths in kubeadm's layout, starting with the CA.
-pub(in crate::etcd) fn kubeadm_certificates(dir: &str) -> Vec<String> {
+pub fn kubeadm_certificates(dir: &str) -> Vec<String> {
     let names = [
         "etcd/ca.crt",
         "etcd/server.crt",

@@ -9,11 +9,14 @@ use crate::etcd_api::{Call, Credentials, Response};
 
 /// Where a member runs.
 #[derive(Clone, Debug)]
-pub(crate) struct Location {
+pub struct Location {
+    /// The host that the member runs on.
     pub host: Host,
     /// The client URLs that the member might have. A directory host has none.
     pub endpoints: Vec<String>,
+    /// The client's TLS files on the host.
     pub credentials: Credentials,
+    /// The data directory on the host.
     pub data_dir: String,
     /// The directory of the write-ahead log, if it is known.
     pub wal_dir: Option<String>,
@@ -57,7 +60,8 @@ impl Location {
 
 /// What a host reports about its member.
 #[derive(Clone, Debug)]
-pub(crate) struct MemberState {
+pub struct MemberState {
+    /// What the member answers on its client port.
     pub api: Response,
     /// True if no process has locked the database. Any local user can listen on the ports of a
     /// stopped member, but cannot lock its database.
@@ -69,6 +73,7 @@ pub(crate) struct MemberState {
 }
 
 impl MemberState {
+    /// Queries the member's API, process and data.
     pub fn read(location: &Location, ask: &mut Ask<'_>) -> MemberState {
         let mut missing_mount = None;
         for path in location.storage() {

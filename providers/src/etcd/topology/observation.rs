@@ -18,8 +18,10 @@ use crate::tls::bundle;
 
 /// A member and its host. Whatever the host could not tell is absent.
 #[derive(Clone, Debug)]
-pub(crate) struct Observation {
+pub struct Observation {
+    /// The member that was queried.
     pub member: MemberHost,
+    /// Its API, process and data.
     pub state: MemberState,
     /// Whether the member has a leader according to its metrics. They are read only if the member
     /// runs but returns no status, and no peer serves.
@@ -36,7 +38,9 @@ pub(crate) struct Observation {
     pub other_owners: Vec<(String, String)>,
     /// The state of the unit that loads the firewall rules.
     pub firewall: Option<Reply>,
+    /// When its certificates expire.
     pub certificates: Vec<Expiry>,
+    /// The finding about the tools that its host lacks, if any.
     pub missing_tools: Option<Diagnostic>,
 }
 
@@ -53,7 +57,7 @@ pub struct Expiry {
 
 impl Expiry {
     /// Queries the expiry of a certificate, or the earliest one in a bundle.
-    pub(crate) fn read(path: &str, ask: &mut Ask<'_>) -> Option<Expiry> {
+    pub fn read(path: &str, ask: &mut Ask<'_>) -> Option<Expiry> {
         let query = Query::File { path: path.to_owned(), content: WantContent::Always };
         let Reply::File(file) = ask(query) else { return None };
         let info = bundle::first_to_expire(&String::from_utf8_lossy(&file.content?))?;
@@ -69,10 +73,7 @@ impl Expiry {
 ///
 /// # Errors
 /// The host is unreachable.
-pub(crate) async fn observe(
-    look: &dyn Look,
-    member: &MemberHost,
-) -> Result<Observation, WorldError> {
+pub async fn observe(look: &dyn Look, member: &MemberHost) -> Result<Observation, WorldError> {
     let endpoints = match &member.endpoint {
         Some(endpoint) => vec![endpoint.clone()],
         None => possible_endpoints(look, &member.host).await?,

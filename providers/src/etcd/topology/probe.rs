@@ -42,7 +42,7 @@ pub(crate) fn identity(object: &Value) -> MemberIdentity {
 }
 
 /// Returns where a member runs, or `None` if that is unknown.
-pub(crate) fn location(object: &Value) -> Option<Location> {
+pub fn location(object: &Value) -> Option<Location> {
     let endpoint = if files::is_on_directory_host(object) { None } else { client_url(object) };
     Some(Location {
         host: attrs::host(object).ok()?,
@@ -177,7 +177,7 @@ impl Evidence {
 
 /// Returns true if a reply shows that a member runs: a response, a gRPC error, a TLS alert or an
 /// expired certificate. A member that is waiting for quorum after startup sends none of these.
-pub(crate) fn is_from_server(reply: &Reply) -> bool {
+pub fn is_from_server(reply: &Reply) -> bool {
     match reply {
         Reply::Failed(failure) => failure.kind.is_certificate_error(),
         other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
@@ -217,7 +217,7 @@ fn trusted_until(ca_file: Option<&Reply>) -> i64 {
 
 /// Returns the TLS files used to query etcd from the member's host. Without a health check
 /// certificate, this is the peer or the server certificate, as `query_with_peer_cert` selects.
-pub(crate) fn credentials(object: &Value) -> Credentials {
+pub fn credentials(object: &Value) -> Credentials {
     let certificates = Certificates::of(object);
     // An adopted server certificate often lacks `clientAuth`, so the peer certificate is preferred
     // if both have the same CA.
@@ -243,7 +243,7 @@ pub(crate) fn peer_credentials(object: &Value) -> Option<Credentials> {
 }
 
 /// Returns the TLS files that a member with these flags uses with its peers.
-pub(crate) fn peer_credentials_in(mut flags: runner::Flags) -> Option<Credentials> {
+pub fn peer_credentials_in(mut flags: runner::Flags) -> Option<Credentials> {
     Some(Credentials {
         ca_file: flags.remove("peer-trusted-ca-file")?,
         cert_file: flags.remove("peer-cert-file")?,
@@ -261,7 +261,7 @@ pub(crate) fn client_url(object: &Value) -> Option<String> {
 }
 
 /// Returns the error for a change of a member whose file system is not mounted at `path`.
-pub(crate) fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnostic {
+pub fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnostic {
     let detail = format!(
         "The data of {name} belongs on the file system at {path}, which is not mounted on {host}. \
          Nothing was changed."

@@ -6,10 +6,10 @@ use quorate_engine::world::{Host, Query, Reply, Requirement};
 use super::exchange::Ask;
 
 /// A requirement, and how to meet or avoid it.
-pub(crate) type Need = (Requirement, String);
+pub type Need = (Requirement, String);
 
 /// Returns the tools that a member's changes, backups and restores use.
-pub(crate) fn tools(is_root: bool) -> Need {
+pub fn tools(is_root: bool) -> Need {
     let setpriv = if is_root { "" } else { " setpriv" };
     let help = "Install bash, findutils, util-linux, and GNU or uutils coreutils. A restore needs \
                 them too. Only a member whose `user` is not root needs setpriv.";
@@ -17,7 +17,7 @@ pub(crate) fn tools(is_root: bool) -> Need {
 }
 
 /// Returns the error for a need that a host does not meet.
-pub(crate) fn check(host: &Host, (what, help): &Need, ask: &mut Ask<'_>) -> Option<Diagnostic> {
+pub fn check(host: &Host, (what, help): &Need, ask: &mut Ask<'_>) -> Option<Diagnostic> {
     let Reply::Value(why) = ask(Query::Unmet(what.clone())) else { return None };
     Some(Diagnostic::error("Host not ready", format!("{host}: {}.", why.as_str()?)).help(help))
 }

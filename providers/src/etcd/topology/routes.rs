@@ -36,7 +36,7 @@ fn queries(object: &Value) -> Vec<Query> {
 }
 
 /// Parses a reply. Returns `Some(None)` for a name that does not resolve.
-pub(crate) fn source(reply: &Reply) -> Option<Option<IpAddr>> {
+pub fn source(reply: &Reply) -> Option<Option<IpAddr>> {
     let Reply::Value(source) = reply else { return None };
     Some(source.as_str()?.trim().parse().ok())
 }

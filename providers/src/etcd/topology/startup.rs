@@ -10,6 +10,7 @@ use quorate_engine::quorum::{MemberChange, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::StartRequirement::{self, *};
 use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, UnitVerb};
+use quorate_transport::path::below;
 
 use super::exchange::Ask;
 use crate::attrs;
@@ -18,10 +19,9 @@ use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
-use crate::transport::path::below;
 
 /// The summary of the finding and of the refusals.
-pub(crate) const SUMMARY: &str = "Member could not start again";
+pub const SUMMARY: &str = "Member could not start again";
 
 /// The flags that name a file without which etcd does not start.
 const PEM_FLAGS: [&str; 6] = [
@@ -35,7 +35,7 @@ const PEM_FLAGS: [&str; 6] = [
 
 /// The starts that an unmet requirement prevents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Prevents {
+pub enum Prevents {
     /// Every start.
     AnyStart,
     /// Only the start after a boot, when the kubelet and its runtime start too.
@@ -46,27 +46,31 @@ pub(crate) enum Prevents {
 
 /// A requirement of a member, and the starts that depend on it.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct StartNeed {
+pub struct StartNeed {
+    /// What the host must provide.
     pub requirement: StartRequirement,
+    /// Which starts fail without it.
     pub prevents: Prevents,
 }
 
 /// A need that a host does not meet.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Obstacle {
+pub struct Obstacle {
+    /// The need that the host does not meet.
     pub need: StartNeed,
     /// The host's evidence, as a clause.
     pub reason: String,
 }
 
 impl Prevents {
+    /// Returns the need for a requirement without which these starts fail.
     pub fn unless(self, requirement: StartRequirement) -> StartNeed {
         StartNeed { requirement, prevents: self }
     }
 }
 
 /// Returns the needs of a member. One on a directory host has none.
-pub(crate) fn needs(member: &Value) -> Vec<StartNeed> {
+pub fn needs(member: &Value) -> Vec<StartNeed> {
     if files::is_on_directory_host(member) {
         return Vec::new();
     }
@@ -91,7 +95,7 @@ pub(crate) fn needs(member: &Value) -> Vec<StartNeed> {
 }
 
 /// Returns what systemd needs to start a unit.
-pub(crate) fn needs_of_unit(unit: &str, prevents: Prevents) -> Vec<StartNeed> {
+pub fn needs_of_unit(unit: &str, prevents: Prevents) -> Vec<StartNeed> {
     let mut needs = Vec::new();
     for requirement in [UnitLoads, UnitDependencies, UnitUser, UnitCommand, UnitEnvironment] {
         needs.push(prevents.unless(requirement(unit.to_owned())));
@@ -101,7 +105,7 @@ pub(crate) fn needs_of_unit(unit: &str, prevents: Prevents) -> Vec<StartNeed> {
 }
 
 /// Returns what the kubelet needs to start the pod of a manifest.
-pub(crate) fn needs_of_pod(manifest: &str, pod: &str) -> Vec<StartNeed> {
+pub fn needs_of_pod(manifest: &str, pod: &str) -> Vec<StartNeed> {
     let manifest = manifest.to_owned();
     let mut needs = vec![Prevents::AnyStart.unless(UnitRuns(KUBELET.to_owned()))];
     needs.extend(needs_of_unit(KUBELET, Prevents::Boot));
@@ -116,7 +120,7 @@ pub(crate) fn needs_of_pod(manifest: &str, pod: &str) -> Vec<StartNeed> {
 }
 
 /// Returns the path of a member's manifest or settings file.
-pub(crate) fn first_startup_file(member: &Value) -> Option<String> {
+pub fn first_startup_file(member: &Value) -> Option<String> {
     Some(runner::of(member).startup_files(member).ok()?.into_iter().next()?.path)
 }
 
@@ -130,7 +134,7 @@ fn pem_files(member: &Value) -> Vec<String> {
 }
 
 /// Queries a host, and returns the needs that it does not meet.
-pub(crate) fn obstacles(needs: &[StartNeed], ask: &mut Ask<'_>) -> Vec<Obstacle> {
+pub fn obstacles(needs: &[StartNeed], ask: &mut Ask<'_>) -> Vec<Obstacle> {
     let mut obstacles = Vec::new();
     for need in needs {
         let reply = ask(Query::Unmet(Requirement::Start(need.requirement.clone())));
@@ -145,7 +149,7 @@ pub(crate) fn obstacles(needs: &[StartNeed], ask: &mut Ask<'_>) -> Vec<Obstacle>
 
 /// Returns true if a plan stops a member and starts it again on the same host, with its data or as
 /// a new member. `steps` and `changes` are those that create or update the member.
-pub(crate) fn is_started_again(
+pub fn is_started_again(
     before: &Value,
     after: &Value,
     steps: &[Step],
@@ -173,8 +177,10 @@ fn writes(op: &Op, file: &str) -> bool {
 }
 
 /// What a plan does to a member and to its host before the member starts.
-pub(crate) struct Repairs<'a> {
+pub struct Repairs<'a> {
+    /// The member's attributes before the plan.
     pub before: &'a Value,
+    /// Its attributes after the plan.
     pub after: &'a Value,
     /// The operations of all objects on the member's host.
     pub ops: Vec<&'a Op>,
@@ -249,7 +255,7 @@ impl Repairs<'_> {
 }
 
 /// Describes the obstacles of the member `name`, and how to remove them.
-pub(crate) fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
+pub fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
     let host = host.with_address();
     let mut detail = format!("If {name} stopped, its host {host} could not start it:");
     let mut help: Vec<Help> = Vec::new();
@@ -269,7 +275,7 @@ pub(crate) fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagn
 }
 
 /// Returns the error for a command that would stop a member despite these obstacles.
-pub(crate) fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
+pub fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
     let mut error = describe(name, host, obstacles);
     error.detail.push_str("\nNothing was changed.");
     error

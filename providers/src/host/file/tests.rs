@@ -3,10 +3,10 @@
 use quorate_engine::provider::schema::Attr;
 use quorate_engine::value::Type;
 use quorate_engine::world::{Act as _, Look as _};
+use quorate_transport::Hosts;
+use quorate_transport::connection::{Connection, Transport};
 
 use super::*;
-use crate::transport::Hosts;
-use crate::transport::connection::{Connection, Transport};
 
 /// Returns the `host` value of a directory host.
 pub(crate) fn dir_host(root: &std::path::Path) -> Value {

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{Query, Reply, WantContent, WorldError};
+use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
@@ -22,7 +23,6 @@ use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
-use crate::transport::services::Caller;
 
 /// The name of the kubelet among the programs of a node.
 pub(super) const KUBELET: &str = "kubelet";

@@ -17,7 +17,7 @@ const FIRST_EPHEMERAL_PORT: u16 = 32768;
 const REMOVED: &str = "permanently removed from the cluster";
 
 /// Returns why a run has ended according to its own log, and a remediation if one is known.
-pub(crate) fn of_ended_run(run: &EndedRun) -> Option<(Quote, Option<Advice>)> {
+pub fn of_ended_run(run: &EndedRun) -> Option<(Quote, Option<Advice>)> {
     if let Some(last) = final_message(run) {
         let log = Reply::Log { unit: run.log.clone(), pod: Vec::new() };
         let advice = corruption_advice(&last.text, logged_hash(&log));
@@ -34,7 +34,7 @@ pub(crate) fn of_ended_run(run: &EndedRun) -> Option<(Quote, Option<Advice>)> {
 }
 
 /// Returns true if a run has ended because of an error, whatever its exit status.
-pub(crate) fn has_fatal_error(run: &EndedRun) -> bool {
+pub fn has_fatal_error(run: &EndedRun) -> bool {
     final_message(run).is_some()
 }
 
@@ -48,7 +48,7 @@ fn final_message(run: &EndedRun) -> Option<Message> {
 }
 
 /// Returns the most severe message that etcd keeps logging. Of several, it is the most frequent.
-pub(crate) fn repeated(log: &[String]) -> Option<Quote> {
+pub fn repeated(log: &[String]) -> Option<Quote> {
     let messages = causes(log);
     let mut candidates = Vec::new();
     for message in &messages {
@@ -62,7 +62,7 @@ pub(crate) fn repeated(log: &[String]) -> Option<Quote> {
 }
 
 /// Returns the message in a line of the kubelet's log.
-pub(crate) fn of_kubelet(line: &str) -> String {
+pub fn of_kubelet(line: &str) -> String {
     let whole = || plain(line.split_once("] ").map_or(line, |(_, text)| text));
     let reason = if line.starts_with('I') { None } else { parse_kubelet_line(line) };
     let text = reason.map_or_else(whole, |message| message.text);
@@ -97,7 +97,7 @@ fn is_consequence(message: &Message) -> bool {
 }
 
 /// Replaces the source ports in a message, which differ with each attempt.
-pub(crate) fn without_source_ports(text: &str) -> String {
+pub fn without_source_ports(text: &str) -> String {
     let mut parts = text.split(':');
     let mut masked = parts.next().unwrap_or_default().to_owned();
     for part in parts {

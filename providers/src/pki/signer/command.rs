@@ -6,10 +6,10 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_transport::child_process;
 use thiserror::Error;
 
 use super::process_group::ProcessGroup;
-use crate::transport::child_process;
 
 /// The variable that tells the command the requested lifetime, which a CSR cannot express.
 const LIFETIME_VARIABLE: &str = "QUORATE_VALIDITY_SECONDS";

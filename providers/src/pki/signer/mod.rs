@@ -22,6 +22,7 @@ use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_engine::world::timeout::scaled;
+use quorate_transport::error::chain;
 
 use super::ca::{self, Ca};
 use super::profile::{self, Identity, Place};
@@ -33,7 +34,6 @@ use crate::tls::{
     Certificate, CertificateInfo, IssueError, KeyAlgorithm, PrivateKey, ResponseError,
     SigningRequest, Template,
 };
-use crate::transport::error::chain;
 
 pub use command::{CommandFailure, FailureCause, SignCommand};
 

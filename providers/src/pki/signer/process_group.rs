@@ -8,7 +8,7 @@ use std::io::{self, Read as _};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
-use crate::transport::child_process;
+use quorate_transport::child_process;
 
 /// A member that prompts on the terminal stops its whole group, and a script may signal its own
 /// group. The watchdog must outlast both.

@@ -34,7 +34,7 @@ const OWNED_FLAGS: [(&str, &str); 17] = [
 ];
 
 /// Returns true if the flag is derived from an attribute.
-pub(in crate::etcd) fn is_owned(flag: &str) -> bool {
+pub fn is_owned(flag: &str) -> bool {
     OWNED_FLAGS.iter().any(|(owned, _)| *owned == flag)
 }
 

@@ -3,13 +3,13 @@
 use std::net::SocketAddr;
 
 use quorate_engine::suggest::nearest;
+use quorate_transport::path::below;
 
 use super::Setting;
 use super::flag_table::Kind;
 use crate::etcd::spec::flags::EtcdMember;
 use crate::kube::duration::parse_duration;
 use crate::lint::Finding;
-use crate::transport::path::below;
 
 /// The values that Go's `strconv.ParseBool` accepts.
 const BOOLS: [&str; 12] =

@@ -6,10 +6,10 @@ mod cluster;
 mod etcd_flags;
 mod flag_relations;
 mod flag_value;
-mod image;
+pub mod image;
 
 pub use cluster::{addresses, member_count, member_names};
-pub(in crate::etcd) use etcd_flags::is_owned;
+pub use etcd_flags::is_owned;
 pub use image::{advisories, corrupts_data, end_of_life, image, package};
 
 use std::fmt;

@@ -1,0 +1,104 @@
+//! Warns about a setup that is unfit for production.
+//!
+//! These are not findings. Nothing is failing, and backups or compaction may happen where Quorate
+//! cannot see them, so they must not trigger a periodic health check. One that always fails gets
+//! ignored.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::rfc3339;
+use quorate_providers::advice::upgrade_by_hand;
+use quorate_providers::etcd::resource::cluster::ClusterAttrs;
+use quorate_providers::etcd::spec::version::EtcdVersion;
+use quorate_providers::lint::Finding;
+use quorate_providers::releases::RELEASES;
+
+use super::problem::Problem;
+use super::status::{ClusterStatus, MemberStatus};
+use super::view::View;
+
+/// Six months, in seconds. Kubernetes has a new minor version every four.
+const MAX_AGE_OF_RELEASES: i64 = 183 * 24 * 60 * 60;
+
+fn each(view: &View<'_>, check: impl Fn(&ClusterStatus) -> Option<Diagnostic>) -> Vec<Problem> {
+    view.clusters.iter().filter_map(check).map(Problem::from).collect()
+}
+
+pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>) -> Vec<Problem> {
+    let problems = each(view, |cluster| {
+        let mut versions = cluster.members.iter().filter_map(|member| member.version.parse().ok());
+        versions
+            .find_map(|version| lint(&version))
+            .as_ref()
+            .map(quorate_providers::lint::diagnostic)
+    });
+    problems.into_iter().map(|problem| problem.without_state(upgrade_by_hand())).collect()
+}
+
+/// Without this, the absence of advisories would look like good news for ever.
+pub(super) fn outdated_releases(now: i64) -> Option<Problem> {
+    if now.saturating_sub(RELEASES.updated) <= MAX_AGE_OF_RELEASES {
+        return None;
+    }
+    let updated = rfc3339(RELEASES.updated);
+    let date = updated.split('T').next().unwrap_or_default();
+    let detail = format!(
+        "This Quorate knows the releases and advisories of etcd and Kubernetes as of {date}, which \
+         is over six months ago. It cannot report later ones."
+    );
+    let help = "Upgrade Quorate, or check https://github.com/etcd-io/etcd/security/advisories.";
+    Some(Problem::new("Table of releases is outdated", detail, help))
+}
+
+pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
+    each(view, |cluster| {
+        let id = cluster.id.as_ref()?;
+        let mut objects = view.recorded.iter();
+        let object = objects.find(|object| cluster.is_described_by(object, view.hosts))?;
+        if ClusterAttrs::of(object).snapshots().is_some() {
+            return None;
+        }
+        let detail = format!(
+            "Cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
+             cannot be restored."
+        );
+        let help = "Set `snapshots = { schedule = \"daily\" }` in the module block and apply.";
+        Some(Diagnostic::warning("No backups", detail).help(help))
+    })
+}
+
+/// A client that compacts periodically, as Kubernetes does, has removed most of the history.
+pub(super) fn no_compaction(view: &View<'_>) -> Vec<Problem> {
+    each(view, |cluster| {
+        let keeps_history = |member: &&MemberStatus| {
+            let Some(compacted) = member.compact_revision else { return false };
+            // A new API server has not compacted yet.
+            if view.kubernetes.iter().any(|known| known.endpoints.contains(&member.client_url)) {
+                return false;
+            }
+            let lacks_auto_compaction =
+                view.hosts.iter().any(|host| member.runs_on(host) && !host.expects_compaction);
+            lacks_auto_compaction && compacted < member.revision.div_ceil(2)
+        };
+        let MemberStatus { name, .. } = cluster.members.iter().find(keeps_history)?;
+        let detail = format!(
+            "{name} has no auto-compaction, and no client has compacted its history recently. The \
+             database grows with every write until it reaches its quota."
+        );
+        let help = "Unless Kubernetes uses this cluster, add `auto-compaction-retention = \"8h\"` \
+                    to `extra_args` and apply.";
+        Some(Diagnostic::warning("No compaction", detail).help(help))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn table_of_releases_is_outdated_after_six_months() {
+        let after_days = |days: i64| outdated_releases(RELEASES.updated + days * 24 * 60 * 60);
+        assert!(after_days(-1).is_none());
+        assert!(after_days(183).is_none());
+        assert!(after_days(184).is_some());
+    }
+}

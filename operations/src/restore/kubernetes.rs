@@ -1,0 +1,101 @@
+//! The control planes that a restore rebuilds, and the keys that they need for its data.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::config_graph::{ConfigGraph, Node};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::scope::Target;
+use quorate_engine::value::Value;
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::recovery::{ObservedControlPlane, is_managed};
+
+use super::{ClusterToRestore, Operator, Restoring};
+use crate::backup::snapshot_file::Snapshot;
+
+/// Adds the way around an error of a control plane.
+pub(super) fn or_only_etcd(error: Diagnostic) -> Diagnostic {
+    let help = error.help.clone().map(|help| help + "\n").unwrap_or_default();
+    error
+        .help(help + "To restore etcd first, and leave the control plane as it is, add -etcd-only.")
+}
+
+impl ClusterToRestore {
+    /// Returns true if a configured control plane refers to this cluster.
+    pub fn has_control_plane(&self) -> bool {
+        !self.control_planes.is_empty()
+    }
+
+    /// Finds the `configured` control planes that refer to this cluster.
+    pub(super) fn with_control_planes(
+        mut self,
+        mut configured: BTreeMap<InstanceAddr, Value>,
+        graph: &ConfigGraph,
+    ) -> ClusterToRestore {
+        let mentioned = graph.mentioned_blocks();
+        configured.retain(|addr, _| {
+            if *addr.block.kind != *CLUSTER {
+                return false;
+            }
+            let block = Node::Block(addr.module.path(), addr.block.clone());
+            let Some(node) = graph.find(&block) else { return false };
+            mentioned[node]
+                .iter()
+                .any(|used| self.targets.iter().any(|target| target.touches(used)))
+        });
+        self.control_planes = configured;
+        self
+    }
+}
+
+impl<O: Operator> Restoring<'_, O> {
+    /// Returns the targets of the members, and the modules of the control planes.
+    pub(super) fn targets(&self) -> Vec<Target> {
+        let mut targets = self.cluster.targets.clone();
+        if !self.request.is_etcd_only {
+            for control_plane in self.cluster.control_planes.keys() {
+                targets.extend(control_plane.module.to_string().parse::<Target>().ok());
+            }
+        }
+        targets
+    }
+
+    /// Fails if a control plane would lack a key for the data of `snapshot`, so that Kubernetes
+    /// could not use the restored data. If the snapshot must be read, it is replaced by a
+    /// downloaded copy.
+    ///
+    /// Returns a warning instead for a control plane that this run does not rebuild: one for which
+    /// Quorate does not run kubeadm, or any with `-etcd-only`.
+    pub(super) async fn check_keys(
+        &mut self,
+        snapshot: &mut Snapshot,
+        is_from_survivor: bool,
+    ) -> Result<Vec<Diagnostic>, O::Error> {
+        let mut warnings = Vec::new();
+        for (addr, configured) in &self.cluster.control_planes {
+            let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
+            let stored = self.state.state().objects.get(addr);
+            let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
+            let recorded = recorded.unwrap_or(Value::NULL);
+            let found = ObservedControlPlane::read(&*self.run.world, configured, recorded).await;
+            // A control plane that still exists has the keys for a survivor's data, which is its
+            // own. A snapshot may need keys that it has dropped since.
+            let may_lack_keys = found.is_lost() || (!is_from_survivor && found.encrypts());
+            if !may_lack_keys {
+                continue;
+            }
+            if let Some(host) = snapshot.host.clone() {
+                *snapshot = self.operator.download(&host, snapshot).await?;
+            }
+            let Err(mut error) = found.check_restore(&snapshot.encryption_keys()?) else {
+                continue;
+            };
+            if is_managed(configured) && !self.request.is_etcd_only {
+                error.detail += " Nothing was changed.";
+                return Err(or_only_etcd(error).into());
+            }
+            warnings.push(error.as_warning());
+        }
+        Ok(warnings)
+    }
+}

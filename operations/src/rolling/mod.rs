@@ -1,0 +1,161 @@
+//! Restarts the members of a cluster, or reboots their hosts, one at a time. The CLI and the
+//! simulator share this sequence.
+//!
+//! Before a member stops, the state records its *incarnation*: the boot ID of its host, or the ID
+//! of its process. Another incarnation proves the restart, also to a run that resumes this one.
+//! Health alone does not: a member stays healthy for a moment after `systemctl reboot`, so the next
+//! host would go down too.
+
+mod plan;
+mod preflight;
+mod safety;
+mod startup;
+mod turn;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_engine::advice::{Quorate, help};
+use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
+use quorate_engine::diag::{Diagnostic, ErrorKind};
+use quorate_engine::provider::Registry;
+use quorate_engine::value::Text;
+use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
+use quorate_transport::error;
+
+pub use plan::{Plan, plan};
+pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
+
+/// The arguments of `quorate restart` or `quorate reboot`.
+#[derive(Clone, Debug, Default)]
+pub struct Request {
+    /// The names of the members. Empty for all of them.
+    pub members: BTreeSet<Text>,
+    /// `None` to restart only the members' processes.
+    pub reboot: Option<Reboot>,
+}
+
+/// How to reboot the hosts.
+#[derive(Clone, Debug)]
+pub struct Reboot {
+    /// A shell command that runs as root on each host before its reboot.
+    pub before: Option<String>,
+    /// How long a host may take to come back.
+    pub timeout: Duration,
+    /// The boot ID of the machine that runs Quorate, if it has one.
+    pub local_boot_id: Option<Text>,
+}
+
+impl Request {
+    /// Returns the name of the command.
+    pub fn command(&self) -> &'static str {
+        if self.reboot.is_some() { "reboot" } else { "restart" }
+    }
+}
+
+impl Plan {
+    /// Locks the hosts, checks that the plan is not stale, and runs its turns in order.
+    ///
+    /// # Errors
+    /// Stops at the first failure. The same request then resumes with the remaining members.
+    pub async fn run<E: From<Diagnostic> + From<Halt>>(
+        mut self,
+        mut runner: StepRunner<'_>,
+        registry: &Registry,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), E> {
+        let world = runner.world;
+        let state = runner.state.state();
+        // A reboot clears the lock in /run. The transport takes it again when it reconnects.
+        let hosts: BTreeSet<Host> = state.hosts(registry).collect();
+        let hosts: Vec<Host> = hosts.into_iter().collect();
+        world.lock(&hosts, runner.state.holder()).await.map_err(Halt::World)?;
+        let probe = || plan::probe_members(world, state, registry);
+        check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
+        runner.operation = self.key.clone();
+        runner.test_hosts(&self.test_pods, &mut report).await?;
+        for turn in std::mem::take(&mut self.turns) {
+            let result = self.take_turn(&turn, &mut runner, &mut report).await;
+            result.map_err(|halt| self.stopped_at(&turn, halt))?;
+        }
+        runner.in_order(&self.health_check, Stop::Finish, report).await?;
+        Ok(runner.save(None)?)
+    }
+
+    async fn take_turn(
+        &mut self,
+        turn: &Turn,
+        runner: &mut StepRunner<'_>,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        if turn.is_done {
+            return runner.in_order(&turn.verify, Stop::Finish, report).await;
+        }
+        runner.in_order(&turn.prepare, Stop::Finish, &mut report).await?;
+        startup::check_again(runner.world, turn, &self.request).await.map_err(Halt::World)?;
+        // An incarnation from the plan could have ended since, which would pass for the restart.
+        let previous = turn.method.incarnation(runner.world, &turn.host).await;
+        let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
+        let previous = previous.map_err(Halt::World)?;
+        self.record.previous.insert(turn.member.clone(), previous.clone());
+        runner.save(Some(self.record.clone()))?;
+        let steps = turn.method.steps(&turn.host, &previous);
+        if self.request.reboot.is_some() {
+            reboot(turn, steps, &previous, runner, &mut report).await?;
+        } else {
+            runner.in_order(&steps, Stop::Finish, &mut report).await?;
+        }
+        runner.in_order(&turn.verify, Stop::Finish, report).await
+    }
+
+    /// Adds the member and the next step to the error of a turn.
+    fn stopped_at(&self, Turn { member, host, .. }: &Turn, halt: Halt) -> Halt {
+        let error = match halt {
+            Halt::World(error) if error.kind != Some(ErrorKind::InconsistentData) => error,
+            other => return other,
+        };
+        let detail = format!(
+            "{}\nThe rolling {} stopped at {member}. The members after it were not changed.",
+            error.detail,
+            self.request.command()
+        );
+        let help = help!(
+            "Check the host {host} and `{}`. Then run the same command again: it continues with \
+             the members that are not done.",
+            Quorate::Status
+        );
+        Halt::World(WorldError { detail, help: Some(help), ..error })
+    }
+}
+
+/// Sends the reboot command, and waits until the host no longer has the `previous` boot ID.
+async fn reboot(
+    turn: &Turn,
+    [command, mut proof]: [Step; 2],
+    previous: &Text,
+    runner: &mut StepRunner<'_>,
+    mut report: impl FnMut(Progress<'_>),
+) -> Result<(), Halt> {
+    match runner.in_order(&[command], Stop::Finish, &mut report).await {
+        // A reboot may close the connection before the result arrives. So does a failure of SSH,
+        // after which the host may never reboot. The command is not sent again, because the quorum
+        // check is old by then. The run stops, and the next one repeats that check.
+        Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {
+            turn::require_shutdown(&turn.host, &mut proof);
+        }
+        result => result?,
+    }
+    let error = match runner.in_order(&[proof], Stop::Finish, report).await {
+        Err(Halt::World(error)) => error,
+        result => return result,
+    };
+    let summary = match turn.method.incarnation(runner.world, &turn.host).await {
+        Ok(Some(boot_id)) if boot_id == *previous => "Host did not reboot",
+        _ => "Host did not come back",
+    };
+    Err(Halt::World(WorldError { summary, ..error }))
+}
+
+fn exited(turn: &Turn) -> WorldError {
+    error::world("Member is down", format!("{} has exited.", turn.member), "")
+}

@@ -1,0 +1,44 @@
+//! Passes the turns of a restart or reboot to the verifier, as a plan that changes no object.
+
+use std::sync::Arc;
+
+use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
+use quorate_engine::provider::Registry;
+use quorate_engine::quorum::ObservedCluster;
+use quorate_engine::state::State;
+use quorate_engine::value::Value;
+use quorate_providers::etcd::safety;
+
+use super::turn::Turn;
+
+/// Returns the first invariant that the turns would violate at the Unix time `now`.
+pub(super) fn violation(
+    (state, registry): (&State, &Registry),
+    clusters: &[ObservedCluster],
+    turns: &[Turn],
+    now: i64,
+) -> Option<Diagnostic> {
+    let stored = state.objects.iter();
+    let stored = stored.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?)));
+    let stored: Vec<(_, Value)> = stored.collect();
+    let steps: Vec<_> = turns.iter().map(Turn::steps).collect();
+    let objects = stored.iter().map(|(addr, value)| {
+        let mut object = ScheduledObject::unchanged(addr, value);
+        for (index, turn) in turns.iter().enumerate().filter(|(_, turn)| !turn.is_done) {
+            if let Some(change) = turn.restarts.get(*addr) {
+                object.apply = Some((Job::Object(index), &steps[index]));
+                object.member_changes = std::slice::from_ref(change);
+            }
+        }
+        object
+    });
+    let plan = ScheduledPlan {
+        objects: objects.collect(),
+        clusters: clusters.iter().cloned().map(Arc::new).collect(),
+        precedes: &|first, then| matches!((first, then), (Job::Object(a), Job::Object(b)) if a < b),
+        is_lost: &|_| false,
+        now,
+    };
+    safety::verify(&plan).into_iter().find(|finding| finding.severity == Severity::Error)
+}

@@ -1,0 +1,160 @@
+//! The steps that restart one member, or reboot its host.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::apply::Conditions;
+use quorate_engine::provider::{Refusal, WaitStatus};
+use quorate_engine::quorum::MemberChange;
+use quorate_engine::value::{Text, Value};
+use quorate_engine::world::{
+    Host, Look, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
+};
+use quorate_providers::etcd::runner::systemd;
+use quorate_providers::etcd::spec::{data_dir, member};
+use quorate_providers::etcd::{activity, wait};
+use quorate_providers::host::{steps, unit};
+use quorate_providers::kubeadm;
+use serde_json::json;
+
+use super::Reboot;
+
+/// The file with the ID that Linux generates at every boot. (random(4))
+pub const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The unit that is active from the end of a boot to the start of a shutdown. It is ordered after
+/// the services, so systemd stops it before them. (systemd.target(5), bootup(7))
+pub const BOOT_TARGET: &str = "multi-user.target";
+/// The key of the condition that a member no longer has an incarnation.
+const ENDED: &str = "ended";
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+/// The timeout of `-before`.
+const BEFORE_TIMEOUT: Duration = Duration::from_secs(3600);
+/// The timeout for a new process. The kubelet delays repeated restarts by up to five minutes.
+const PROCESS_TIMEOUT: Duration = Duration::from_secs(330);
+
+/// One member's part of a rolling restart or reboot.
+#[derive(Debug)]
+pub struct Turn {
+    /// The name of the member.
+    pub member: Text,
+    /// The member's host.
+    pub host: Host,
+    /// True if an interrupted run has restarted the member, so that it is only verified.
+    pub is_done: bool,
+    /// The members that stop: this one and, in a reboot, those of other clusters on its host.
+    pub(super) restarts: BTreeMap<InstanceAddr, MemberChange>,
+    /// The objects of those members.
+    pub(super) objects: Vec<Value>,
+    pub(super) prepare: Vec<Step>,
+    pub(super) method: Method,
+    pub(super) verify: Vec<Step>,
+}
+
+impl Turn {
+    /// Returns the steps for approval. `PID` stands for the process ID at the time of the turn.
+    pub fn steps(&self) -> Vec<Step> {
+        if self.is_done {
+            return self.verify.clone();
+        }
+        let restart = self.prepare.iter().cloned().chain(self.method.steps(&self.host, "PID"));
+        restart.chain(self.verify.clone()).collect()
+    }
+}
+
+/// How a member is restarted.
+#[derive(Debug)]
+pub(super) enum Method {
+    /// Its host reboots within this time.
+    Reboot(Duration),
+    /// systemd restarts this unit. Without a unit, the process is terminated and the kubelet starts
+    /// it again: unlike moving the manifest, this leaves nothing to undo after an interruption.
+    /// An annotation would restart it too, but the next plan would see that as drift.
+    Process { unit: Option<String>, data_dir: String },
+}
+
+impl Method {
+    pub fn of(object: &Value, reboot: Option<&Reboot>) -> Result<Method, Refusal> {
+        let unit = systemd::unit_of(object);
+        let data_dir = member::data_dir(object)?;
+        let process = Method::Process { unit: unit.map(str::to_owned), data_dir };
+        Ok(reboot.map_or(process, |reboot| Method::Reboot(reboot.timeout)))
+    }
+
+    fn query(&self) -> Query {
+        match self {
+            Method::Reboot(_) => Query::File { path: BOOT_ID.into(), content: WantContent::Always },
+            Method::Process { data_dir, .. } => data_dir::lock(data_dir),
+        }
+    }
+
+    /// Reads the boot ID or the process ID. Returns `None` if there is none.
+    pub async fn incarnation(
+        &self,
+        look: &dyn Look,
+        host: &Host,
+    ) -> Result<Option<Text>, WorldError> {
+        Ok(incarnation(&look.ask(host, vec![self.query()]).await?))
+    }
+
+    /// Returns the step that ends the `previous` incarnation, and the wait for the next one.
+    pub fn steps(&self, host: &Host, previous: &str) -> [Step; 2] {
+        let run = |words: &[&str]| steps::run(host, words, COMMAND_TIMEOUT);
+        let restart = match self {
+            Method::Reboot(_) => run(&["systemctl", "reboot"]),
+            Method::Process { unit: Some(name), .. } => unit::unit(host, name, UnitVerb::Restart),
+            Method::Process { .. } => run(&["sh", "-c", &format!("kill {previous}")]),
+        };
+        let (what, limit) = match self {
+            Method::Reboot(limit) => (format!("{host} is back with a new boot ID"), *limit),
+            Method::Process { .. } => ("a new etcd process runs".to_owned(), PROCESS_TIMEOUT),
+        };
+        let condition = json!({ ENDED: previous });
+        let asks = vec![steps::ask(host, self.query())];
+        [restart, Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })]
+    }
+}
+
+/// Makes the wait for a reboot fail as soon as the host is found running as before.
+pub(super) fn require_shutdown(host: &Host, wait: &mut Step) {
+    if let Op::Await { asks, .. } = &mut wait.op {
+        asks.push(unit::ask(host, BOOT_TARGET));
+    }
+}
+
+/// Returns true if the query of [`require_shutdown`] shows that no shutdown has begun.
+fn is_staying_up(replies: &[Reply]) -> bool {
+    matches!(replies, [_boot_id, Reply::Unit(target)] if target.active == "active")
+}
+
+fn incarnation(replies: &[Reply]) -> Option<Text> {
+    match replies.first()? {
+        Reply::File(file) => Some(str::from_utf8(file.content.as_deref()?).ok()?.trim().into()),
+        Reply::Processes(pids) => Some(pids.first()?.to_string().into()),
+        _ => None,
+    }
+}
+
+/// Evaluates the waits for members, API servers and reboots.
+pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
+
+fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    match (condition[ENDED].as_str(), incarnation(replies)) {
+        (None, _) if kubeadm::restart::is_wait(step) => kubeadm::restart::awaited(step, replies),
+        (None, _) => wait::awaited(step, replies),
+        (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
+        (Some(_), Some(_)) if is_staying_up(replies) => WaitStatus::Failed(
+            "the connection was lost while the command was sent, and the host is not shutting down"
+                .to_owned(),
+        ),
+        (Some(_), Some(now)) => WaitStatus::Pending(format!("its ID is still {now}")),
+        (Some(_), None) => WaitStatus::Pending("it has not started".to_owned()),
+    }
+}
+
+/// Returns the step that runs the command of `-before`.
+pub(super) fn before_command(host: &Host, command: &str) -> Step {
+    let words = ["env", "DEBIAN_FRONTEND=noninteractive", "sh", "-c", command];
+    steps::run(host, &words, BEFORE_TIMEOUT)
+}

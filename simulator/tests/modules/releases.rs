@@ -1,0 +1,78 @@
+//! Replaces the data source `etcd_release`, whose lock file in the working directory all tests
+//! would share. `tests/cli/releases.rs` tests the real one.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+use std::path::Path;
+
+use quorate_engine::digest::sha256_hex;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{DataSource, Refusal};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Reply};
+use quorate_providers::etcd::release::EtcdReleaseData;
+use quorate_simulator::FOREIGN_BINARY;
+
+/// Provides every version, with binaries that simulated hosts can run.
+#[derive(Default)]
+pub(crate) struct FakeReleases(EtcdReleaseData);
+
+/// Returns the directory in which `etcd_version` installs a release on the hosts.
+pub(crate) fn installed_in(version: &str) -> String {
+    format!("/opt/etcd-v{version}")
+}
+
+/// Returns the module inputs that `quorate adopt` writes for members that run a release.
+pub(crate) fn unmanaged_inputs(version: &str) -> String {
+    let dir = installed_in(version);
+    format!("packages = []\n binary_version = {version:?}\n binaries_dir = {dir:?}")
+}
+
+/// Returns the content of `etcd`. Every mirror has a build of its own, and two have a bad one.
+pub(crate) fn etcd_binary(version: &str, mirror: Option<&str>) -> String {
+    match mirror {
+        None => format!("etcd {version}"),
+        Some("WrongArchitecture") => FOREIGN_BINARY.to_owned(),
+        Some("WrongVersion") => "etcd 3.5.21".to_owned(),
+        Some(mirror) => format!("etcd {version}\n{mirror}"),
+    }
+}
+
+impl DataSource for FakeReleases {
+    fn schema(&self) -> &Schema {
+        self.0.schema()
+    }
+
+    fn look(&self, config: &Value) -> Vec<Ask> {
+        self.0.look(config)
+    }
+
+    fn reads_host(&self) -> bool {
+        self.0.reads_host()
+    }
+
+    fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
+        let text = |name| config.attr(name).and_then(Value::as_str);
+        let version = text("version").unwrap();
+        let files = [
+            ("etcd", etcd_binary(version, text("mirror"))),
+            ("etcdctl", format!("etcdctl {version}")),
+            ("etcdutl", format!("etcdutl {version}")),
+        ];
+        let sha256 = sha256_hex(format!("{files:?}").as_bytes());
+        let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases").join(&sha256);
+        for (name, content) in files.iter().filter(|(name, _)| !dir.join(name).exists()) {
+            std::fs::create_dir_all(&dir).unwrap();
+            // Another test may read the file at any time.
+            let new = tempfile::NamedTempFile::new_in(&dir).unwrap();
+            std::fs::write(&new, content).unwrap();
+            new.persist(dir.join(name)).unwrap();
+        }
+        let checksums = files.map(|(name, text)| (name, sha256_hex(text.as_bytes()).into()));
+        let mut attrs: BTreeMap<_, _> = config.entries().unwrap().clone();
+        attrs.insert("sha256".into(), sha256.into());
+        attrs.insert("checksums".into(), Value::object(checksums));
+        attrs.insert("directory".into(), dir.to_str().unwrap().into());
+        Ok(Value::object(attrs).convert(&self.schema().ty().plain()).unwrap())
+    }
+}

@@ -1,0 +1,71 @@
+//! The certificates and kubeconfigs of Kubernetes nodes on fake hosts.
+
+#![allow(clippy::unwrap_used, reason = "a test fixture fails by panicking")]
+
+use std::ops::Range;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use quorate_engine::world::Reply;
+use time::OffsetDateTime;
+
+use super::{FakeFile, World};
+
+const EMBEDDED: &str = "client-certificate-data:";
+
+impl World {
+    /// Writes a self-signed certificate that is valid between two Unix times, in the format that
+    /// kubeadm or the kubelet use for `path`: a `.conf` is a kubeconfig, and a `.pem` has the key.
+    pub fn put_certificate(&mut self, path: &str, validity: Range<i64>) {
+        self.put_named_certificate(path, validity, Vec::new());
+    }
+
+    /// Like [`World::put_certificate`], with alternative names.
+    pub fn put_named_certificate(&mut self, path: &str, validity: Range<i64>, names: Vec<String>) {
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::new(names).unwrap();
+        params.not_before = OffsetDateTime::from_unix_timestamp(validity.start).unwrap();
+        params.not_after = OffsetDateTime::from_unix_timestamp(validity.end).unwrap();
+        let certificate = params.self_signed(&key).unwrap().pem();
+        let text = match path.rsplit('.').next() {
+            Some("conf") => kubeconfig(&certificate, &key.serialize_pem()),
+            Some("pem") => certificate + &key.serialize_pem(),
+            _ => certificate,
+        };
+        let root = || "root".to_owned();
+        self.put(
+            path,
+            FakeFile { mode: 0o600, owner: root(), group: root(), content: text.into() },
+        );
+    }
+
+    /// Answers `Query::Certificates`.
+    pub fn certificates(&self, path: &str) -> Reply {
+        let Some(text) = self.text(path) else { return Reply::Absent };
+        let pem = match text.lines().find_map(|line| line.trim().strip_prefix(EMBEDDED)) {
+            Some(encoded) => BASE64_STANDARD.decode(encoded.trim()).unwrap_or_default(),
+            None => text.into(),
+        };
+        let mut blocks = pem::parse_many(pem).unwrap_or_default();
+        blocks.retain(|block| block.tag() == "CERTIFICATE");
+        let style = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
+        let bundle: String = blocks.iter().map(|block| pem::encode_config(block, style)).collect();
+        Reply::Value(bundle.into())
+    }
+}
+
+fn kubeconfig(certificate: &str, key: &str) -> String {
+    let certificate = BASE64_STANDARD.encode(certificate);
+    let key = BASE64_STANDARD.encode(key);
+    format!(
+        "clusters:
+- cluster:
+    certificate-authority-data: {certificate}
+    server: https://10.0.0.100:6443
+  name: kubernetes
+users:
+- user:
+    {EMBEDDED} {certificate}
+    client-key-data: {key}
+"
+    )
+}
