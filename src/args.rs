@@ -4,6 +4,7 @@ pub mod completion;
 mod from_environment;
 mod mistyped;
 mod normalize;
+pub mod terraform_names;
 mod variables;
 
 use std::ffi::OsString;

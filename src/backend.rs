@@ -3,6 +3,10 @@
 //! `init` saves the backend settings, without secrets. All other commands compare the configuration
 //! with the saved settings, so that none runs on an empty state by accident.
 
+pub mod audit;
+pub mod store_errors;
+pub mod versions;
+
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
@@ -21,12 +25,15 @@ use quorate_engine::value::Value;
 use quorate_providers::backend::{Kind, Settings, open};
 use serde_json::{Value as Json, json};
 
-use crate::context::{Context, Stop};
-use crate::environment::Environment;
-use crate::identity::{LocalIdentity, now};
-use crate::session::Access;
-use crate::text::{clean, rfc3339};
-use crate::{atomic_file, signing, terraform_names, trust, versions};
+use crate::args::terraform_names;
+use crate::files::atomic_file;
+use crate::keys::identity::{LocalIdentity, now};
+use crate::keys::signing;
+use crate::process::context::{Context, Stop};
+use crate::process::environment::Environment;
+use crate::run::session::Access;
+use crate::trust;
+use crate::wording::text::{clean, rfc3339};
 
 /// The backend settings saved by `init`.
 #[derive(Debug)]

@@ -1,12 +1,9 @@
 //! The subcommands. Each module defines a command's arguments and its `run` function.
 
 mod adopt;
-mod adopted_configuration;
-mod adoption_check;
 mod apply;
 mod cert;
 pub mod completion;
-mod condition;
 #[cfg(feature = "console")]
 mod console;
 mod defrag;
@@ -18,24 +15,14 @@ mod graph;
 mod help;
 mod history;
 mod init;
-mod initial_configuration;
-mod initial_kubernetes;
 mod kubernetes;
-mod maintenance;
-mod migrate;
-mod new_keys;
-mod offline_plan;
 mod output;
 mod plan;
-mod plan_file;
-mod reporter;
-mod reseal;
 mod restart;
 mod restore;
 mod show;
 mod snapshot;
 mod state;
-mod state_edit;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -51,10 +38,10 @@ use quorate_engine::state::Lease as _;
 
 use crate::args::completion::Shell;
 use crate::args::{VariableArgs, WorkArgs};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::backend::store_errors::state_failed;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::review::Detail;
-use crate::store_errors::state_failed;
 use crate::view::progress::Command as Done;
 
 /// Display order that lists global options after a command's own options.

@@ -6,33 +6,18 @@
 #![cfg_attr(not(test), warn(unused_crate_dependencies))]
 
 mod args;
-mod atomic_file;
-mod audit;
 mod backend;
 mod commands;
-mod context;
-mod downloads;
-mod environment;
-mod exit;
-mod identity;
-mod interrupt;
-pub mod invocation;
-mod log;
-mod recipients;
+mod files;
+mod keys;
+mod process;
 mod reference;
-mod releases;
 pub mod review;
-mod session;
-mod signers;
-mod signing;
-mod store_errors;
-mod terminal;
-mod terraform_names;
-pub mod text;
+mod run;
 mod trust;
 mod ui;
-mod versions;
 pub mod view;
+pub mod wording;
 
 // The binary sets the global allocator.
 #[cfg(feature = "mimalloc")]
@@ -46,11 +31,12 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::source::Sources;
 
 use commands::Args;
-use context::Context;
-use environment::Environment;
-use exit::Exit;
-use invocation::Invocation;
+use process::context::Context;
+use process::environment::Environment;
+use process::exit::Exit;
+use process::log;
 use ui::Ui;
+use wording::invocation::Invocation;
 
 /// Runs the CLI with the arguments and environment of this process.
 pub fn run() -> ExitCode {

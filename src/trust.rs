@@ -3,6 +3,8 @@
 //! Each setting that runs code, reaches local files or receives credentials then needs a grant in
 //! `QUORATE_ALLOW`, such as `config_file=PATH`.
 
+pub mod signers;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -15,9 +17,10 @@ use quorate_providers::etcd::release::LOCK_FILE;
 use quorate_transport::connection::{Connection, Transport};
 use quorate_transport::error;
 
-use crate::environment::Environment;
-use crate::text::shell_word;
-use crate::{backend, signing};
+use crate::backend;
+use crate::keys::signing;
+use crate::process::environment::Environment;
+use crate::wording::text::shell_word;
 
 /// Checks the connection to a host. An SSH configuration file can run commands.
 pub fn check_connection(environment: &Environment, to: &Connection) -> Result<(), WorldError> {

@@ -1,5 +1,7 @@
 //! Standard input, output and error, and interactive prompts.
 
+pub mod terminal;
+
 use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Write};
 use std::sync::Arc;
 
@@ -7,15 +9,15 @@ use anstream::stream::RawStream;
 use anstream::{AutoStream, ColorChoice};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::source::Sources;
+use terminal::Terminal;
 
-use crate::invocation::Invocation;
 use crate::review::{Detail, Field};
-use crate::terminal::Terminal;
-use crate::text::clean;
 use crate::view::json::stream::Stream;
 use crate::view::page::Tone;
 use crate::view::summary::write_fields;
 use crate::view::{Page, ViewOptions, diagnostic};
+use crate::wording::invocation::Invocation;
+use crate::wording::text::clean;
 
 /// The line width when not writing to a terminal, so that logs look the same everywhere.
 const PLAIN_WIDTH: usize = 80;
@@ -270,7 +272,7 @@ fn cannot_prompt(question: &Question, word: &str, may_ask: bool) -> Diagnostic {
         "This command requires approval, but Quorate cannot prompt {why}. Nothing was changed."
     );
     Diagnostic::error("Approval required", detail)
-        .help(question.unattended.replace("NAME", &crate::text::shell_word(word)))
+        .help(question.unattended.replace("NAME", &crate::wording::text::shell_word(word)))
 }
 
 #[cfg(test)]

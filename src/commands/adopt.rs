@@ -1,5 +1,8 @@
 //! The command `quorate adopt`.
 
+pub mod configuration;
+pub mod trial_plan;
+
 use std::path::Path;
 
 use clap::Args as ClapArgs;
@@ -7,14 +10,14 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_operations::adopt::{RunningCluster, discover};
 
-use super::initial_configuration::{common_user, create_file};
-use super::migrate::InitArgs;
+use super::init;
+use super::init::configuration::{common_user, create_file};
+use super::init::migrate::InitArgs;
 use super::status::ssh_host;
-use super::{adopted_configuration, adoption_check, init};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
-use crate::session::with_hosts;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::with_hosts;
 
 /// Arguments of `adopt`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -35,7 +38,7 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
         context.diagnostics.push(finding);
     }
     let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
-    let mut files = adopted_configuration::files(&cluster, user, &names);
+    let mut files = configuration::files(&cluster, user, &names);
     // Keep an existing .gitignore.
     files.retain(|(path, _)| path != ".gitignore" || !Path::new(path).exists());
     if let Some((path, _)) = files.iter().find(|(path, _)| Path::new(path).exists()) {
@@ -50,7 +53,7 @@ pub fn run(context: &mut Context, args: &AdoptArgs) -> Result<Exit, Stop> {
     let id = &cluster.id;
     let names = names.join(", ");
     context.ui.line(format_args!("\nThese files describe the running cluster {id}: {names}."))?;
-    adoption_check::run(context, files, adopted_configuration::files(&cluster, user, &[]))?;
+    trial_plan::run(context, files, configuration::files(&cluster, user, &[]))?;
     init::run(context, &InitArgs { input: true, ..InitArgs::default() })
 }
 

@@ -18,16 +18,17 @@ use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
 use tokio::runtime::Runtime;
 
-use super::reporter::Reporter;
-use super::{condition, new_keys, plan_file};
 use crate::args::WorkArgs;
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::interrupt::{Interrupts, runtime};
-use crate::recipients::PendingChange;
-use crate::session::{PlanResult, Session};
-use crate::store_errors::state_failed;
+use crate::backend::audit;
+use crate::backend::store_errors::state_failed;
+use crate::files::plan_file;
+use crate::keys::recipients::PendingChange;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::{Interrupts, runtime};
+use crate::run::reporter::Reporter;
+use crate::run::session::{PlanResult, Session};
+use crate::run::{condition, new_keys};
 use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, is_finished, write_next_command};
 

@@ -16,15 +16,17 @@ use quorate_providers::etcd::find_cluster;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde_json::json;
 
-use super::state_edit::record;
+use super::state::edit::record;
 use crate::args::{LockArgs, duration};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
-use crate::session::{lock_state, peek, registry, with_hosts};
-use crate::text::{clean, rfc3339};
+use crate::backend::audit;
+use crate::files::atomic_file;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::{lock_state, peek, registry, with_hosts};
+use crate::trust::signers;
 use crate::view::kubernetes::write_certificates;
-use crate::{atomic_file, audit, signers};
+use crate::wording::text::{clean, rfc3339};
 
 /// The subcommands of `cert`.
 #[derive(Clone, Debug, Subcommand)]

@@ -7,8 +7,8 @@ use std::path::Path;
 use quorate_engine::diag::Diagnostic;
 
 use crate::args::completion::{Shell, candidates};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 
 /// Prints the completion script for a shell.
 pub fn run(context: &mut Context, shell: Shell) -> Result<Exit, Stop> {

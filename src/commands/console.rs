@@ -16,10 +16,10 @@ use quorate_engine::syntax::parse_expression;
 use self::entry::{Entry, HELP, Pending};
 use self::lines::{Input, Lines};
 use crate::args::VariableArgs;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::interrupt::runtime;
-use crate::session::{Session, offline_inputs, peek};
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::runtime;
+use crate::run::session::{Session, offline_inputs, peek};
 use crate::view::state::clean_lines;
 
 /// Arguments of `console`.

@@ -10,16 +10,16 @@ use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_transport::Hosts;
 
-use super::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
-use super::maintenance::{begin, printer};
 use super::status::member_hosts;
 use crate::args::LockArgs;
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
+use crate::backend::audit;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::review::rollout::health;
-use crate::session::{lock_state, with_hosts};
+use crate::run::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
+use crate::run::maintenance::{begin, printer};
+use crate::run::session::{lock_state, with_hosts};
 use crate::ui::APPLY;
 use crate::view::status::{condition, write_cluster};
 

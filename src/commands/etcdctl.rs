@@ -17,10 +17,10 @@ use quorate_transport::Hosts;
 use zeroize::Zeroizing;
 
 use super::snapshot;
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::{peek, registry, with_hosts};
+use crate::backend::audit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::{peek, registry, with_hosts};
 
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]

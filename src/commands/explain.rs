@@ -5,8 +5,8 @@ use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::suggest::did_you_mean;
 
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::reference::{Entry, modules, types};
 
 /// Arguments of `explain`.

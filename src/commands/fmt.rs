@@ -12,9 +12,9 @@ use quorate_engine::syntax;
 use similar::TextDiff;
 
 use crate::args::switch;
-use crate::atomic_file;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::files::atomic_file;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 
 /// Arguments of `fmt`.
 #[derive(Clone, Debug, ClapArgs)]

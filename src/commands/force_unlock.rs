@@ -3,8 +3,8 @@
 use clap::Args as ClapArgs;
 
 use crate::backend::of_dir;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::ui::UNLOCK;
 
 /// Arguments of `force-unlock`.

@@ -5,9 +5,9 @@ use quorate_engine::addr::ConfigAddr;
 use quorate_engine::config_graph::{ConfigGraph, Node};
 
 use crate::args::VariableArgs;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::Session;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::Session;
 use crate::view::dot;
 
 /// Arguments of `graph`.

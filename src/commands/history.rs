@@ -4,10 +4,10 @@ use clap::Args as ClapArgs;
 use quorate_engine::state::RunRecord;
 use serde_json::json;
 
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::peek;
-use crate::text::clean;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::peek;
+use crate::wording::text::clean;
 
 /// Arguments of `history`.
 #[derive(Clone, Debug, ClapArgs)]

@@ -1,24 +1,26 @@
 //! The command `quorate init`.
 
-use std::fs;
-use std::io;
-use std::path::Path;
+pub mod configuration;
+pub mod kubernetes;
+pub mod migrate;
 
+use std::path::Path;
+use std::{fs, io};
+
+use migrate::InitArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
 use quorate_providers::etcd::release::ConfiguredVersion;
 
-use super::initial_configuration;
-use super::migrate::{self, InitArgs};
+use crate::args::terraform_names;
 use crate::backend::{self, WORKING_DIR};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::{self, Location};
-use crate::releases;
-use crate::session::{checkout, registry};
-use crate::terraform_names;
+use crate::files::releases;
+use crate::keys::identity::{self, Location};
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::{checkout, registry};
 use crate::view::page::Tone;
 
 /// Initializes the working directory. Safe to run repeatedly.
@@ -26,7 +28,7 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
     make_dir()?;
     if !args.members.is_empty() {
         must_be_empty()?;
-        initial_configuration::write(context, &args.members, &args.etcd, &args.kubernetes)?;
+        configuration::write(context, &args.members, &args.etcd, &args.kubernetes)?;
     }
     let config = if is_empty() {
         context.diagnostics.extend_with(terraform_names::files());

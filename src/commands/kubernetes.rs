@@ -9,11 +9,12 @@ use quorate_engine::value::Value;
 use quorate_operations::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
-use crate::session::{registry, with_hosts};
-use crate::{atomic_file, audit};
+use crate::backend::audit;
+use crate::files::atomic_file;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::{registry, with_hosts};
 
 /// The subcommands of `kubernetes`.
 #[derive(Clone, Debug, Subcommand)]
@@ -82,7 +83,7 @@ fn not_written(path: &Path, error: &std::io::Error) -> Diagnostic {
 }
 
 fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value, Stop> {
-    let state = crate::session::peek(context)?;
+    let state = crate::run::session::peek(context)?;
     let mut matching = Vec::new();
     for (addr, stored) in &state.objects {
         if *addr.block.kind == *CLUSTER && target.is_none_or(|target| target.contains(addr)) {

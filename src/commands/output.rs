@@ -14,11 +14,10 @@ use quorate_engine::value::{Text, Type, Value};
 use serde_json::{Map, Value as Json, json};
 
 use super::state::outputs;
-use crate::audit;
-use crate::backend::{setting_text, settings_of_dir};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::peek;
+use crate::backend::{audit, setting_text, settings_of_dir};
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::peek;
 use crate::view::json::value_json;
 use crate::view::state::{shown, write_each};
 

@@ -1,5 +1,7 @@
 //! The command `quorate plan`.
 
+pub mod offline_plan;
+
 use std::path::{Path, PathBuf};
 
 use clap::Args as ClapArgs;
@@ -8,13 +10,13 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Plan;
 use quorate_engine::scope::Goal;
 
-use super::reporter::Reporter;
-use super::{offline_plan, plan_file};
 use crate::args::WorkArgs;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::interrupt::runtime;
-use crate::session::{Access, Session};
+use crate::files::plan_file;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::runtime;
+use crate::run::reporter::Reporter;
+use crate::run::session::{Access, Session};
 use crate::view::notice::notices;
 
 /// Arguments of `plan`.

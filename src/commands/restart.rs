@@ -14,17 +14,17 @@ use quorate_operations::health::report::PlanChecks;
 use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request};
 use quorate_providers::etcd::find_cluster;
 
-use super::condition::{self, Condition, SECOND_QUERY_AFTER};
-use super::maintenance::{begin, printer};
 use crate::args::{LockArgs, duration};
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
+use crate::backend::audit;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::review::{Field, rollout, step_line};
-use crate::session::{lock_state, registry, with_hosts};
-use crate::text::{clean, count, some_of};
+use crate::run::condition::{self, Condition, SECOND_QUERY_AFTER};
+use crate::run::maintenance::{begin, printer};
+use crate::run::session::{lock_state, registry, with_hosts};
 use crate::ui::APPLY;
+use crate::wording::text::{clean, count, some_of};
 
 /// Arguments of `restart`.
 #[derive(Clone, Debug, ClapArgs)]

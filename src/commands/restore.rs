@@ -29,20 +29,20 @@ use quorate_providers::etcd::KnownMember;
 use quorate_transport::local::local_file;
 
 use super::apply::{Work, finish};
-use super::reporter::Reporter;
 use super::snapshot::catalog::{self, Catalog, Fetched};
-use super::{condition, new_keys};
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
-use crate::backend::WORKING_DIR;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::interrupt::runtime;
-use crate::session::{PlanResult, Session};
-use crate::text::stamp;
+use crate::backend::{WORKING_DIR, audit};
+use crate::files::downloads;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::runtime;
+use crate::run::reporter::Reporter;
+use crate::run::session::{PlanResult, Session};
+use crate::run::{condition, new_keys};
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::{Command, write_next_command};
-use crate::{audit, downloads};
+use crate::wording::text::stamp;
 
 /// The number of concurrent operations, as in `apply`.
 const PARALLELISM: u16 = 10;
@@ -129,7 +129,9 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let session = &Session::open(context, &args.variables)?;
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
     let settings = &session.inputs.config.settings;
-    context.diagnostics.extend_with(crate::recipients::drift_warning(state.state(), settings));
+    context
+        .diagnostics
+        .extend_with(crate::keys::recipients::drift_warning(state.state(), settings));
     let Session { inputs, config_graph, .. } = session;
     let cluster =
         &ClusterToRestore::find(inputs, config_graph, state.state(), args.target.as_slice())?;

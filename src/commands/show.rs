@@ -10,12 +10,12 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::saved::{self, PlanFileError, Viewable};
 use quorate_engine::state::{FileStore, State};
 
-use super::plan_file;
 use super::state::{objects, outputs};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::files::plan_file;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::review::Summary;
-use crate::session::{peek, registry};
+use crate::run::session::{peek, registry};
 use crate::view::plan::render;
 use crate::view::state::{write_object, write_outputs};
 use crate::view::{html, json, markdown, notice};

@@ -35,16 +35,17 @@ use quorate_providers::units::size;
 use quorate_transport::Hosts;
 
 use self::catalog::{Catalog, Fetched};
-use super::maintenance::{begin, printer};
 use super::status::{member_hosts, members, recorded_clusters, ssh_host};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
-use crate::interrupt::Interrupts;
-use crate::session::{checkout, lock_state, peek, registry, with_hosts};
-use crate::text::{clean, rfc3339, stamp};
+use crate::backend::{self, audit};
+use crate::files::downloads;
+use crate::keys::identity::now;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::Interrupts;
+use crate::run::maintenance::{begin, printer};
+use crate::run::session::{checkout, lock_state, peek, registry, with_hosts};
 use crate::view::meter::ticker;
-use crate::{audit, backend, downloads};
+use crate::wording::text::{clean, rfc3339, stamp};
 
 /// The subcommands of `snapshot`.
 #[derive(Clone, Debug, Subcommand)]
@@ -423,8 +424,8 @@ fn no_host(wanted: Option<&str>) -> Diagnostic {
 mod tests {
     use std::process::Command;
 
-    use super::super::initial_configuration::IGNORED;
     use super::*;
+    use crate::commands::init::configuration::IGNORED;
 
     #[test]
     fn snapshots_plans_and_secrets_are_ignored_by_git_or_reported() {

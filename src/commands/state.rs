@@ -1,30 +1,32 @@
 //! `quorate state`: lists, shows, pulls and pushes the state.
 
+pub mod edit;
+pub mod reseal;
+
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Subcommand;
+use edit::{MoveArgs, RemoveArgs, not_found};
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Overwrite, State, StoreError, Stored, parse, render, stored_text};
 use quorate_engine::value::{Text, Type, Value};
+use reseal::ResealArgs;
 
-use super::reseal::{self, ResealArgs};
-use super::state_edit::{self, MoveArgs, RemoveArgs, not_found};
 use crate::args::LockArgs;
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::{Access, peek, registry};
-use crate::store_errors::state_failed;
-use crate::versions;
+use crate::backend::store_errors::state_failed;
+use crate::backend::{self, audit, versions};
+use crate::keys::signing;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::{Access, peek, registry};
 use crate::view::json::object_json;
 use crate::view::json::state::StateObject;
 use crate::view::state::write_object;
-use crate::{backend, signing};
 
 /// The subcommands of `state`.
 #[derive(Clone, Debug, Subcommand)]
@@ -80,8 +82,8 @@ pub enum StateCommand {
 pub fn run(context: &mut Context, command: &StateCommand) -> Result<Exit, Stop> {
     match command {
         StateCommand::List { addresses, id } => list(context, addresses, id.as_deref()),
-        StateCommand::Mv(args) => state_edit::mv(context, args),
-        StateCommand::Rm(args) => state_edit::rm(context, args),
+        StateCommand::Mv(args) => edit::mv(context, args),
+        StateCommand::Rm(args) => edit::rm(context, args),
         StateCommand::Reseal(args) => reseal::run(context, args),
         StateCommand::Pull => pull(context),
         StateCommand::Push { file, force, lock } => {

@@ -18,18 +18,19 @@ use quorate_transport::connection::{Connection, Transport};
 use serde_json::{Value as Json, json};
 
 use crate::args::duration;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::identity::now;
-use crate::invocation::Invocation;
+use crate::backend;
+use crate::keys::identity::now;
+use crate::keys::signing;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::review::cluster_name;
-use crate::session::{peek, registry, unfinished_restores, with_hosts};
-use crate::text::rfc3339;
+use crate::run::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::view::kubernetes as nodes;
 use crate::view::status::{
     conditions, days_left, steps_without_state, write_cluster, write_not_evaluated,
 };
-use crate::{backend, signing};
+use crate::wording::invocation::Invocation;
+use crate::wording::text::rfc3339;
 
 const FILES_ONLY: &str = "These hosts are local directories, so no etcd is running.\n\
                          To see a real cluster on this machine, run ./quickstart in Quorate's repository.";
@@ -79,7 +80,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         return Ok(Exit::Success);
     }
     let now = now();
-    let rotations = super::condition::rotations(&state);
+    let rotations = crate::run::condition::rotations(&state);
     let recorded = recorded_clusters(&state);
     let backup_tests = state.backup_tests();
     let control_planes = state.values_of(quorate_providers::kubeadm::CLUSTER, &registry());
@@ -130,7 +131,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             &context.ui.invocation,
         );
         if args.host.is_none() {
-            document["directory"] = json!(super::plan_file::directory());
+            document["directory"] = json!(crate::files::plan_file::directory());
         }
         context.ui.line(format_args!("{document:#}"))?;
     } else {
@@ -143,13 +144,13 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         for cluster in &kubernetes {
             nodes::write_nodes(&mut context.ui.page(), cluster, now)?;
         }
-        let mut lines = super::condition::of_kubernetes(&kubernetes);
+        let mut lines = crate::run::condition::of_kubernetes(&kubernetes);
         lines.extend(conditions(&clusters).into_iter().chain(rotations));
         if let Some(destination) = &args.host {
             let has_advice = !findings.is_empty() || !recommendations.is_empty();
             lines.extend(steps_without_state(&clusters, destination, has_advice));
         }
-        super::condition::write(&mut context.ui.last_page(), &lines)?;
+        crate::run::condition::write(&mut context.ui.last_page(), &lines)?;
     }
 
     let is_healthy = |cluster: &ClusterStatus| {

@@ -5,8 +5,8 @@ use std::env::consts;
 use clap::Args as ClapArgs;
 use serde_json::json;
 
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
 use crate::view::json::TERRAFORM;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");

@@ -6,7 +6,7 @@ use quorate_engine::value::Value;
 use quorate_providers::pki::is_trusted_again;
 use quorate_providers::tls::{Certificate, CertificateInfo};
 
-use crate::text::some_of;
+use crate::wording::text::some_of;
 
 /// A CA bundle of a member.
 #[derive(Clone, Copy)]

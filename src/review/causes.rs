@@ -7,7 +7,7 @@ use quorate_engine::provider::schema::Role;
 use quorate_engine::value::Text;
 
 use super::schemas::attr;
-use crate::text::some_of;
+use crate::wording::text::some_of;
 
 /// Returns one line per cause: `(because var.members changes cluster)`.
 pub fn lines(kind: &str, causes: &Causes) -> Vec<String> {

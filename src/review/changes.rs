@@ -6,13 +6,12 @@ use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
-use quorate_providers::etcd::EtcdRelease;
-use quorate_providers::etcd::KnownMember;
+use quorate_providers::etcd::{EtcdRelease, KnownMember};
 use serde::Serialize;
 
 use super::sections::host_of;
 use super::{ca_rotation, folded, grouped};
-use crate::text::{count, some_of};
+use crate::wording::text::{count, some_of};
 use ChangeKind::*;
 
 /// What a change means for the cluster. Policies match on these names.

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::SealedKeys;
 use super::sections::host_of;
-use crate::text::some_of;
+use crate::wording::text::some_of;
 
 /// Lists the directory trees, the snapshots and the keys that the plan permanently deletes.
 pub fn deleted(plan: &Plan) -> Vec<String> {

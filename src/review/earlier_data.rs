@@ -6,8 +6,8 @@ use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::provider::host_checks::EarlierData;
 use quorate_operations::backup::snapshot_file::timestamp_in_name;
 
-use crate::invocation::Invocation;
-use crate::text::count;
+use crate::wording::invocation::Invocation;
+use crate::wording::text::count;
 
 /// Returns the lines of the summary: what each host has, and how to restore it.
 pub fn lines(hosts: &[EarlierData], invocation: &Invocation) -> Vec<String> {

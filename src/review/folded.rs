@@ -21,7 +21,7 @@ use super::sections::{host_label, host_of, is_state_only};
 use super::value::{Position, connection, is_multi_line, one_line};
 use super::value_diff::{names, push_difference};
 use super::{action, grouped};
-use crate::text::{listed, some_of};
+use crate::wording::text::{listed, some_of};
 
 /// Attributes that only connect the resources of a module, or that the summary describes.
 const WIRING: [&str; 5] = ["ca", "ca_certificate_pem", "cluster", "endpoints", "restart_on"];

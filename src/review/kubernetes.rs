@@ -3,7 +3,7 @@
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
 use serde_json::{Value as Json, json};
 
-use crate::text::{count, rfc3339};
+use crate::wording::text::{count, rfc3339};
 
 /// Describes each control plane. Their names are only shown if there are several.
 pub fn lines(conditions: &[ControlPlaneCondition]) -> Vec<String> {

@@ -8,7 +8,7 @@ use super::changes::{Change, ChangeKind};
 use super::schemas::attr;
 use super::sections::host_of;
 use super::value_diff::names;
-use crate::text::some_of;
+use crate::wording::text::some_of;
 
 /// Describes the part that a new version of Quorate has in the updates of these members.
 pub fn change(plan: &Plan, members: &[&PlannedObject]) -> Option<Change> {

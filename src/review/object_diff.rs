@@ -13,7 +13,7 @@ use super::sections::{host_of, is_shown_elsewhere};
 use super::value::{Position, leads};
 use super::value_diff::push_difference;
 use super::{Detail, action, causes, grouped, is_folded};
-use crate::text::{clean, count};
+use crate::wording::text::{clean, count};
 
 /// The rendered parts of one planned object.
 pub struct Object<'p> {

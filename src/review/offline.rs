@@ -6,7 +6,7 @@ use quorate_engine::plan::Assumptions;
 use serde::Serialize;
 
 use super::Field;
-use crate::text::{count, some_of};
+use crate::wording::text::{count, some_of};
 
 /// The checks of a real plan that need a host or a download.
 const NOT_CHECKED: [&str; 4] = [

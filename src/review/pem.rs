@@ -4,7 +4,7 @@ use quorate_engine::value::Value;
 use quorate_providers::pki::preview;
 use quorate_providers::tls::Certificate;
 
-use crate::text::count;
+use crate::wording::text::count;
 
 /// Summarizes PEM or armored age text in one line. Returns `None` for other text.
 pub fn summary(text: &str) -> Option<String> {

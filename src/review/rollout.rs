@@ -7,7 +7,7 @@ use quorate_engine::world::Step;
 use serde::Serialize;
 
 use super::grouped;
-use crate::text::{clean, count};
+use crate::wording::text::{clean, count};
 
 /// One member change, with the number of failures that the cluster tolerates.
 #[derive(Serialize)]

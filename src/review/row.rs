@@ -1,6 +1,6 @@
 //! The rows of a rendered plan, independent of the output format.
 
-use crate::text::{clean, count};
+use crate::wording::text::{clean, count};
 
 /// The symbol in front of a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -9,7 +9,7 @@ use quorate_engine::world::{Op, Step};
 use super::schemas::schema;
 use super::value::connection;
 use super::{Detail, action, grouped, is_folded};
-use crate::text::{clean, natural_sort_key};
+use crate::wording::text::{clean, natural_sort_key};
 
 /// Where a change takes effect.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

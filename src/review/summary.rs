@@ -23,8 +23,8 @@ use super::{
     SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, held_back, kubernetes,
     new_quorate, recipients,
 };
-use crate::invocation::Invocation;
-use crate::text::{count, some_of};
+use crate::wording::invocation::Invocation;
+use crate::wording::text::{count, some_of};
 
 const REMOVAL_NEEDS_QUORUM: &str = "No member can be removed without quorum. If a majority is \
                                     permanently lost, see docs/disaster-recovery.md.";

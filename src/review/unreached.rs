@@ -5,7 +5,7 @@ use quorate_engine::plan::{Exclusion, Plan, UnreachableHost};
 use quorate_providers::builtin_block::input_with_host;
 
 use super::row::{Mark, Row};
-use crate::text::count;
+use crate::wording::text::count;
 
 /// The maximum number of objects to list per host. The rest are counted.
 const MAX_LISTED: usize = 20;

@@ -15,11 +15,11 @@ use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
 use quorate_engine::source::Sources;
 use unicode_width::UnicodeWidthStr as _;
 
-pub use json::{diagnostic_json, validation_json};
-
 use super::page::{Page, Tone, ViewOptions};
-use crate::text::{clean, natural_sort_key, some_of, wrap};
+use crate::wording::text::{clean, natural_sort_key, some_of, wrap};
 use source_line::Snippet;
+
+pub use json::{diagnostic_json, validation_json};
 
 /// The width of the box's left border.
 const EDGE: usize = 2;

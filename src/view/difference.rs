@@ -8,9 +8,9 @@ use quorate_operations::contents::difference::{Change, ChangedKey, Counts, Diffe
 
 use super::page::{Page, Tone};
 use super::usage::{describe, group_name};
-use crate::invocation::Invocation;
 use crate::review::Field;
-use crate::text::some_of;
+use crate::wording::invocation::Invocation;
+use crate::wording::text::some_of;
 
 /// Writes every key that differs, under the name of its group. Keys are whole, for `grep`.
 pub fn write_keys(page: &mut Page<'_>, difference: &Difference) -> io::Result<()> {

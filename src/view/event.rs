@@ -4,7 +4,7 @@ use quorate_engine::event::Event;
 use quorate_engine::plan::Action;
 
 use crate::review::step_line;
-use crate::text::{clean, seconds};
+use crate::wording::text::{clean, seconds};
 
 /// Describes an event, such as `pki_ca.etcd: Creating...`.
 pub fn sentence(event: &Event) -> String {

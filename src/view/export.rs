@@ -6,7 +6,7 @@ use quorate_operations::contents::namespace::{NamespaceExport, ObjectCounts, Omi
 use quorate_operations::contents::prefix::PrefixExport;
 
 use crate::review::Field;
-use crate::text::{count, shell_word};
+use crate::wording::text::{count, shell_word};
 
 /// Returns the summary of an export of keys to `path`. `origin` describes the snapshot.
 pub fn prefix_summary(origin: &str, path: &Path, export: &PrefixExport) -> Vec<Field> {

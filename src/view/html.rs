@@ -10,11 +10,11 @@ use quorate_engine::plan::{Action, Plan, Summary};
 use quorate_engine::world::Step;
 
 use super::notice::{Notice, Origin};
-use crate::invocation::Invocation;
 use crate::review::{
     Detail, Kind, Mark, Object, Place, Row, Section, counts, drift, no_changes_sentence, outputs,
     sections, step_line, title,
 };
+use crate::wording::invocation::Invocation;
 use escape::escape;
 
 const STYLE: &str = include_str!("html/style.css");

@@ -8,7 +8,7 @@ use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
 use super::status::{aligned, days_left, time_left};
-use crate::text::{clean, rfc3339};
+use crate::wording::text::{clean, rfc3339};
 
 /// Writes one table row per node, with the certificate that expires first.
 pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::Result<()> {

@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use quorate_engine::plan::Plan;
 
 use super::notice::{Notice, Origin};
-use crate::invocation::Invocation;
 use crate::review::{
     Detail, Kind, Mark, Piece, Row, Summary, drift, no_changes_sentence, outputs, pieces,
     plan_counts,
 };
-use crate::text::{clean, count};
+use crate::wording::invocation::Invocation;
+use crate::wording::text::{clean, count};
 
 /// GitHub's comment size limit in characters, minus a margin. Other Git hosts allow more.
 pub const COMMENT_LIMIT: usize = 65_000;

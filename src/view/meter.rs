@@ -7,7 +7,7 @@ use quorate_engine::world::activity::{Activity, Amount};
 use quorate_providers::units::size;
 
 use super::progress::{REPORT_INTERVAL, row};
-use crate::text::{clean, seconds};
+use crate::wording::text::{clean, seconds};
 
 /// The number of columns of a progress bar.
 const BAR_WIDTH: usize = 10;

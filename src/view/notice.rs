@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use crate::review::grouped;
-use crate::text::some_of;
+use crate::wording::text::some_of;
 
 /// Where and when a saved plan was created.
 #[derive(Clone, Debug, Default)]

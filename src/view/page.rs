@@ -4,13 +4,12 @@ use std::fmt::Display;
 use std::io::{self, Write};
 
 use anstyle::{AnsiColor, Style};
+use quorate_engine::advice::Help;
 use unicode_width::UnicodeWidthStr as _;
 
-use quorate_engine::advice::Help;
-
-use crate::invocation::Invocation;
 use crate::review::{Detail, Kind, Mark, Row};
-use crate::text::wrap;
+use crate::wording::invocation::Invocation;
+use crate::wording::text::wrap;
 
 /// The options for all views.
 #[derive(Clone, Copy, Debug)]

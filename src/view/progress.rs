@@ -23,7 +23,7 @@ use super::event::{participle, sentence};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{Detail, grouped, host_of, is_folded, is_member};
-use crate::text::{clean, seconds};
+use crate::wording::text::{clean, seconds};
 use screen::{Live, Screen};
 
 pub(super) use screen::row;

@@ -8,7 +8,7 @@ use quorate_engine::value::Value;
 
 use super::page::{Page, Tone};
 use crate::review::attribute_rows;
-use crate::text::clean;
+use crate::wording::text::clean;
 
 /// Writes one object.
 pub fn write_object(

@@ -10,8 +10,8 @@ use quorate_providers::advice::REPAIR_GUIDE;
 use quorate_providers::units::size;
 
 use crate::review::rollout::{health, tolerates};
-use crate::text::clean;
 use crate::view::page::{Page, Tone};
+use crate::wording::text::clean;
 
 const SECONDS_A_DAY: i64 = 24 * 60 * 60;
 const TITLES: [&str; 9] =

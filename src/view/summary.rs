@@ -4,7 +4,7 @@ use std::io;
 
 use super::page::{Page, Tone};
 use crate::review::Field;
-use crate::text::{clean, wrap};
+use crate::wording::text::{clean, wrap};
 
 /// The width of the column of labels.
 const LABEL: usize = 12;

@@ -11,9 +11,9 @@ use quorate_operations::contents::usage::{Cause, KeyUsage, Totals, Usage};
 use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
-use crate::invocation::Invocation;
 use crate::review::Field;
-use crate::text::count;
+use crate::wording::invocation::Invocation;
+use crate::wording::text::count;
 
 /// The number of groups in a table. One more row has the rest.
 const MAX_ROWS: usize = 10;

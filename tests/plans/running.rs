@@ -6,11 +6,11 @@ use std::io::Write;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate::invocation::Invocation;
 use quorate::review::Summary;
 use quorate::view::progress::{Command, Progress, write_summary};
 use quorate::view::summary::write_fields;
 use quorate::view::{Page, ViewOptions, diagnostic, markdown, plan};
+use quorate::wording::invocation::Invocation;
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
 use quorate_engine::config::{MemoryFiles, load};
 use quorate_engine::config_graph::build;

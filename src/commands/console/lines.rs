@@ -6,7 +6,7 @@ use quorate_engine::diag::Diagnostic;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 
-use crate::context::{Context, Stop};
+use crate::process::context::{Context, Stop};
 
 /// The source of the lines.
 pub enum Lines {

@@ -16,12 +16,12 @@ use quorate_providers::etcd::KnownMember;
 use quorate_providers::kubeadm::api_servers::ApiServer;
 
 use super::Terminal;
-use crate::commands::maintenance::printer;
-use crate::context::Stop;
-use crate::invocation::Invocation;
+use crate::process::context::Stop;
 use crate::review::rollout::tolerates;
 use crate::review::{Field, grouped, held_back};
-use crate::text::{count, rfc3339, some_of};
+use crate::run::maintenance::printer;
+use crate::wording::invocation::Invocation;
+use crate::wording::text::{count, rfc3339, some_of};
 
 impl Terminal<'_> {
     /// Prints what the operator is about to approve.

@@ -25,12 +25,13 @@ use quorate_transport::Hosts;
 use crate::backend::WORKING_DIR;
 use crate::commands::init;
 use crate::commands::status::members;
-use crate::context::{Context, Stop};
-use crate::environment::Environment;
-use crate::identity::{LocalIdentity, now};
-use crate::text::rfc3339;
+use crate::files::downloads;
+use crate::keys::identity::{LocalIdentity, now};
+use crate::process::context::{Context, Stop};
+use crate::process::environment::Environment;
+use crate::trust;
 use crate::view::meter::ticker;
-use crate::{downloads, trust};
+use crate::wording::text::rfc3339;
 
 const MOVED: &str = "It may be forged, or hold another cluster's secrets. Restore it by name only if \
     you know who copied it. If the bucket has versioning, add ?versionId=ID for an earlier version.";

@@ -5,10 +5,10 @@ use quorate_operations::backup::source::SnapshotSource;
 use quorate_operations::contents::compare;
 
 use super::input::{Inputs, is_downloaded};
-use crate::audit;
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::session::with_hosts;
+use crate::backend::audit;
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::run::session::with_hosts;
 use crate::view::difference;
 
 const OPERATION: &str = "snapshot diff";

@@ -23,15 +23,15 @@ use quorate_transport::Hosts;
 
 use super::input::Inputs;
 use super::is_visible_to_git;
-use crate::commands::maintenance::{begin, printer};
-use crate::context::{Context, Stop};
-use crate::exit::Exit;
-use crate::interrupt::Interrupts;
+use crate::backend::{self, audit};
+use crate::process::context::{Context, Stop};
+use crate::process::exit::Exit;
+use crate::process::interrupt::Interrupts;
 use crate::review::Field;
-use crate::session::{lock_state, peek, registry, with_hosts};
+use crate::run::maintenance::{begin, printer};
+use crate::run::session::{lock_state, peek, registry, with_hosts};
 use crate::view::export::{namespace_summary, prefix_summary};
 use crate::view::usage::describe;
-use crate::{audit, backend};
 
 const OPERATION: &str = "snapshot export";
 

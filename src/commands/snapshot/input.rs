@@ -14,12 +14,11 @@ use quorate_transport::Hosts;
 
 use super::catalog::Catalog;
 use super::{configured_clusters, healthy_source};
-use crate::audit;
-use crate::backend::{self, WORKING_DIR};
+use crate::backend::{self, WORKING_DIR, audit};
 use crate::commands::init;
 use crate::commands::status::{member_hosts, recorded_clusters};
-use crate::context::{Context, Stop};
-use crate::session::peek;
+use crate::process::context::{Context, Stop};
+use crate::run::session::peek;
 use crate::view::meter::ticker;
 
 /// Returns true if opening `source` brings the data of a cluster to this machine, with all its

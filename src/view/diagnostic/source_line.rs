@@ -4,7 +4,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::source::{SourceText, Sources, Span};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use crate::text::clean;
+use crate::wording::text::clean;
 
 /// The tab width.
 const TAB: usize = 4;

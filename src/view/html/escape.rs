@@ -1,6 +1,6 @@
 //! HTML escaping.
 
-use crate::text::clean;
+use crate::wording::text::clean;
 
 /// Escapes text for an element or a quoted attribute.
 pub fn escape(text: &str) -> String {

@@ -3,13 +3,14 @@
 mod completeness;
 pub(in crate::view) mod sample;
 
-use quorate_engine::plan::{Change, DeleteReason, ReplaceOrder};
-use quorate_engine::value::{Type, Value};
 use std::path::Path;
 
+use quorate_engine::plan::{Change, DeleteReason, ReplaceOrder};
+use quorate_engine::value::{Type, Value};
+
 use super::*;
-use crate::invocation::Invocation;
 use crate::review::Detail;
+use crate::wording::invocation::Invocation;
 use sample::*;
 
 fn shown(plan: &Plan, color: bool) -> String {

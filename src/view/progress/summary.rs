@@ -7,8 +7,8 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Outcome;
 
 use crate::review::{counts_done, held_back};
-use crate::text::{capitalized, clean, count, seconds};
 use crate::view::page::{Page, Tone};
+use crate::wording::text::{capitalized, clean, count, seconds};
 
 /// The command that was run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,0 +1,104 @@
+//! Plans the configuration that `adopt` has written, as it is and without `keep_existing_config`.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::advice::{Help, Quorate, help};
+use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::plan::{Action, Plan};
+use quorate_engine::state::State;
+
+use super::configuration::Files;
+use crate::process::context::{Context, Stop};
+use crate::process::interrupt::runtime;
+use crate::review::plan_counts;
+use crate::run::session::Session;
+
+fn details_help() -> Help {
+    help!(
+        "Nothing was changed. To see the details, remove the names from keep_existing_config and \
+         run \"{}\".",
+        Quorate::Plan
+    )
+}
+
+/// Reports what both configurations would change. Fails only if `written` cannot be planned.
+pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), Stop> {
+    let first = plan(context, written).inspect_err(|_| {
+        let detail = "The files were written, but planning them failed. No host was changed.";
+        let help = help!(
+            "Fix the other errors, then run \"{}\" and \"{}\".",
+            Quorate::Init,
+            Quorate::Plan
+        );
+        context.diagnostics.push(Diagnostic::error("Adoption is incomplete", detail).help(help));
+    })?;
+    context.ui.line(format_args!("Plan: {}.", plan_counts(&first)))?;
+    if first.changed_hosts().is_empty() {
+        context.ui.line("No host was changed, and the first apply will not change any either.")?;
+    } else {
+        let detail = format!("Besides the imports, it would:{}", changes(&first));
+        let warning = Diagnostic::warning("The first apply changes hosts", detail);
+        context.diagnostics.push(warning.help(help!("Review them with \"{}\".", Quorate::Plan)));
+    }
+    let earlier = context.diagnostics.len();
+    let second = plan(context, managed);
+    let found = context.diagnostics.split_off(earlier);
+    let (summary, rows) = match second {
+        Ok(second) => {
+            let new = second.warnings.iter().filter(|warning| {
+                first.warnings.iter().all(|known| known.detail != warning.detail)
+            });
+            ("Full management changes the hosts", changes(&second) + &details(new))
+        }
+        Err(Stop::Reported(_)) => {
+            let errors = found.iter().filter(|found| found.severity == Severity::Error);
+            ("The cluster cannot be fully managed yet", details(errors))
+        }
+        Err(other) => return Err(other),
+    };
+    if !rows.is_empty() {
+        let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
+        context.diagnostics.push(warning.help(details_help()));
+    }
+    Ok(context.ui.line("")?)
+}
+
+/// Plans the files against an empty state.
+fn plan(context: &mut Context, files: Files) -> Result<Plan, Stop> {
+    let session = Session::of_files(context, files.into_iter().collect())?;
+    let (runtime, _interrupts) = runtime(None, session.hosts.clone())?;
+    let made =
+        runtime.block_on(session.plan_quietly(&State::default(), &mut context.diagnostics))?;
+    context.diagnostics.reported()?;
+    Ok(made.plan)
+}
+
+/// Lists each kind of change with its hosts, one per line.
+fn changes(plan: &Plan) -> String {
+    let mut rows: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for object in &plan.objects {
+        let steps = object.change.steps();
+        let Some(host) = steps.iter().find_map(|step| step.host.as_ref()) else { continue };
+        let verb = match object.change.action() {
+            _ if !object.change.member_changes().is_empty() => "reconfigure and restart",
+            Action::Create => "create",
+            _ => "change",
+        };
+        let reason = object.change.planned().and_then(|planned| planned.notes.first());
+        let reason = reason.map_or_else(String::new, |reason| format!(" ({reason})"));
+        rows.entry(format!("{verb} {}{reason}", object.addr.block)).or_default().push(&host.name);
+    }
+    rows.iter().map(|(change, hosts)| format!("\n  {change} on {}", hosts.join(", "))).collect()
+}
+
+fn details<'d>(diagnostics: impl Iterator<Item = &'d Diagnostic>) -> String {
+    let mut rows = Vec::new();
+    for found in diagnostics {
+        let row = format!("\n  {}: {}", found.summary, found.detail);
+        // Each member reports a problem of the whole cluster.
+        if !rows.contains(&row) {
+            rows.push(row);
+        }
+    }
+    rows.concat()
+}

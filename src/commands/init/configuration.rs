@@ -1,0 +1,408 @@
+//! Generates the initial configuration that `init` writes from member names and addresses.
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::Write as _;
+use std::net::{IpAddr, ToSocketAddrs as _};
+use std::path::Path;
+use std::str::FromStr;
+
+use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
+use quorate_engine::diag::{Diagnostic, ErrorKind};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
+use quorate_operations::health::preflight;
+use quorate_providers::etcd::release::DEFAULT_VERSION;
+use quorate_providers::modules::{Runner, runner_for};
+
+use super::kubernetes::KubernetesArgs;
+use crate::commands::status::ssh_host;
+use crate::files::releases;
+use crate::process::context::{Context, Stop};
+use crate::run::session::with_hosts;
+
+const CONFIGURATION: &str = "main.hcl";
+const IGNORE_FILE: &str = ".gitignore";
+const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
+output "endpoints" {
+  value = module.etcd.endpoints
+}
+"#;
+
+/// The content of the generated `.gitignore`.
+pub const IGNORED: &str = include_str!("../../../examples/gitops/.gitignore");
+
+/// Selects the etcd of a generated configuration.
+#[derive(Clone, Debug, Default, ClapArgs)]
+pub struct EtcdArgs {
+    /// Fetch the etcd release from this base URL or directory instead of GitHub.
+    #[arg(long, value_name = "URL|DIR", requires = "members")]
+    pub etcd_mirror: Option<String>,
+    /// Install the distribution's etcd package instead of an official release.
+    #[arg(long, requires = "members", conflicts_with = "etcd_mirror")]
+    pub etcd_package: bool,
+}
+
+/// A member or a node on the command line: `infra0=root@10.0.0.6`, or `root@etcd0.example.com`.
+#[derive(Clone, Debug)]
+pub struct MemberArg {
+    pub name: String,
+    user: Option<String>,
+    pub address: IpAddr,
+    dns_name: Option<String>,
+}
+
+impl FromStr for MemberArg {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<MemberArg, String> {
+        let form =
+            || "expected a member such as infra0=root@10.0.0.6 or etcd0.example.com".to_owned();
+        let (name, place) = text.split_once('=').unwrap_or(("", text));
+        let (user, address) = match place.split_once('@') {
+            Some((user, address)) => (Some(user.to_owned()), address),
+            None => (None, place),
+        };
+        let in_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
+        let is_name = |text: &str| !text.is_empty() && text.chars().all(in_name);
+        let is_unnamed = !text.contains('=') && address.parse::<IpAddr>().is_err();
+        let name = if is_unnamed { address.split('.').next().unwrap_or(address) } else { name };
+        let (address, dns_name) = match address.parse() {
+            _ if !is_name(name) || !user.as_deref().is_none_or(is_name) => return Err(form()),
+            Ok(address) => (address, None),
+            Err(_) if is_name(address) => (resolve(address)?, Some(address.to_lowercase())),
+            Err(_) => return Err(form()),
+        };
+        Ok(MemberArg { name: name.to_owned(), user, address, dns_name })
+    }
+}
+
+/// Returns the address of a host, because etcd cannot listen on a name. IPv4 is preferred.
+fn resolve(name: &str) -> Result<IpAddr, String> {
+    let found =
+        (name, 0).to_socket_addrs().map_err(|why| format!("cannot resolve {name}: {why}"))?;
+    let mut addresses: BTreeSet<IpAddr> =
+        found.map(|socket| socket.ip()).filter(|address| !address.is_loopback()).collect();
+    match addresses.pop_first() {
+        Some(first) if addresses.iter().all(|other| other.is_ipv4() != first.is_ipv4()) => {
+            Ok(first)
+        }
+        _ => Err(format!("{name} has no single address on a network; give the address instead")),
+    }
+}
+
+impl MemberArg {
+    /// Returns the SSH destination.
+    pub fn host(&self) -> String {
+        let user = self.user.as_ref().map(|user| format!("{user}@"));
+        format!("{}{}", user.unwrap_or_default(), self.address)
+    }
+}
+
+/// Probes the hosts to choose a runner, fetches the etcd release, then writes the configuration.
+pub fn write(
+    context: &mut Context,
+    members: &[MemberArg],
+    etcd: &EtcdArgs,
+    kubernetes: &KubernetesArgs,
+) -> Result<(), Stop> {
+    let user = user_of(members)?;
+    let nodes = kubernetes.nodes.as_slice();
+    let node_users = nodes.iter().map(|node| node.user.as_deref());
+    let node_user = common_user(node_users, "nodes", "the generated configuration")?;
+    check_unique(&[members, nodes].concat())?;
+    let needs_systemd = etcd.etcd_package || etcd.etcd_mirror.is_some();
+    let (facts, runner) = with_hosts(None, async |hosts, _| {
+        let targets: Vec<_> =
+            members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
+        let all: Vec<_> = members.iter().chain(nodes).map(|arg| ssh_host(&arg.host())).collect();
+        let asks = all.iter().map(|host| hosts.ask(host, vec![Query::Facts]));
+        let mut facts = facts(join_all(asks).await)?;
+        // The nodes only had to be reachable. The members' hosts decide how etcd runs.
+        facts.truncate(members.len());
+        let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
+        let has_release = runner == Runner::Systemd && !etcd.etcd_package;
+        // These are warnings, because the inputs that they name belong in the file written below.
+        let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
+        let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
+        unmet.extend(
+            kubernetes.check(hosts).await.into_iter().map(|error| error.help(help.clone())),
+        );
+        unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
+        Ok((facts, runner))
+    })?;
+    // A download adds checksums to the lock file, which no operator would review.
+    let may_download = !context.environment.is_unattended;
+    if matches!(runner, Runner::Systemd) && !etcd.etcd_package && may_download {
+        fetch_release(context, &facts, etcd.etcd_mirror.as_deref())?;
+    }
+    let kubernetes = kubernetes.module(node_user);
+    let inputs = production_inputs(runner, etcd, kubernetes.is_some());
+    let text = configuration(members, user, runner, &inputs, kubernetes.as_deref());
+    create_file(CONFIGURATION, &text)?;
+    let version = if etcd.etcd_package { "from the distribution" } else { DEFAULT_VERSION };
+    let supervisor = if matches!(runner, Runner::Kubelet) { "kubelet" } else { "systemd" };
+    let more = if kubernetes.is_some() { ", and kubeadm sets up Kubernetes" } else { "" };
+    let created = format!("Created {CONFIGURATION}: {supervisor} runs etcd {version}{more}.");
+    context.ui.line(created)?;
+    if !Path::new(IGNORE_FILE).exists() {
+        create_file(IGNORE_FILE, IGNORED)?;
+        context
+            .ui
+            .line(format_args!("Created {IGNORE_FILE}, which keeps the state out of Git."))?;
+    }
+    Ok(context.ui.line("")?)
+}
+
+/// Fetches the release for each host's architecture, so that a missing one is reported at once.
+fn fetch_release(context: &Context, facts: &[Value], mirror: Option<&str>) -> Result<(), Stop> {
+    let store = releases::store(&context.environment);
+    let architectures: BTreeSet<&str> =
+        facts.iter().filter_map(|host| host.attr("arch")?.as_str()).collect();
+    let fetched = architectures.into_iter().try_for_each(|arch| store.fetch_default(arch, mirror));
+    fetched.map_err(|error| {
+        let detail = format!("{} No configuration was written.", error.detail);
+        if error.kind == Some(ErrorKind::ChecksumMismatch) {
+            return Diagnostic { detail, ..error }.into();
+        }
+        let help = "Check the network and HTTPS_PROXY, or pass -etcd-mirror with a URL or directory \
+                    that contains vVERSION/SHA256SUMS and the archives. To use the distribution's \
+                    package, pass -etcd-package.";
+        Diagnostic { detail, ..error }.help(help).into()
+    })
+}
+
+fn user_of(members: &[MemberArg]) -> Result<Option<&str>, Diagnostic> {
+    let users = members.iter().map(|member| member.user.as_deref());
+    common_user(users, "members", "the generated configuration")
+}
+
+/// Returns the common SSH user. `hosts` and `configuration` are nouns for the error message.
+pub fn common_user<'u>(
+    mut users: impl Iterator<Item = Option<&'u str>>,
+    hosts: &str,
+    configuration: &str,
+) -> Result<Option<&'u str>, Diagnostic> {
+    let first = users.next().flatten();
+    if users.all(|user| user == first) {
+        return Ok(first);
+    }
+    let detail =
+        format!("The {hosts} have different SSH users, but {configuration} supports only one.");
+    let help = format!(
+        "Use the same user for all {hosts}, or omit the users and set them in ~/.ssh/config."
+    );
+    Err(Diagnostic::error("Different SSH users", detail).help(help))
+}
+
+/// Rejects duplicate names and addresses. In the configuration, the last duplicate would win.
+fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
+    let mut names = BTreeSet::new();
+    let mut addresses = BTreeSet::new();
+    for MemberArg { name, address, .. } in members {
+        let detail = if !names.insert(name) {
+            format!("Two hosts have the name {name}.")
+        } else if !addresses.insert(address.to_canonical()) {
+            format!("Two hosts have the address {address}.")
+        } else {
+            continue;
+        };
+        let help = "Give each member and each node a unique name and address.";
+        return Err(Diagnostic::error("Duplicate host", detail).help(help));
+    }
+    Ok(())
+}
+
+/// Returns the facts of all hosts.
+fn facts(replies: Vec<Result<Vec<Reply>, WorldError>>) -> Result<Vec<Value>, Stop> {
+    let fact = |reply: Result<Vec<Reply>, WorldError>| match reply?.pop() {
+        Some(Reply::Value(facts)) => Ok(facts),
+        _ => Ok(Value::NULL),
+    };
+    let facts: Result<Vec<Value>, WorldError> = replies.into_iter().map(fact).collect();
+    Ok(facts.map_err(|error| {
+        let detail = format!("{}\nNo configuration was written.", error.detail);
+        WorldError { detail, ..error }.diagnostic()
+    })?)
+}
+
+/// Returns the module inputs that a production cluster needs, each with a comment.
+fn production_inputs(runner: Runner, etcd: &EtcdArgs, has_kubernetes: bool) -> String {
+    let mut text = String::new();
+    let mut add = |comment: &str, input: &str| text += &format!("\n  # {comment}\n  {input}\n");
+    if !etcd.etcd_package {
+        let comment = "Change the version for a rolling upgrade, one minor version at a time.";
+        add(comment, &format!("etcd_version = {DEFAULT_VERSION:?}"));
+    }
+    if let Some(mirror) = &etcd.etcd_mirror {
+        let input = format!("etcd_mirror = {mirror:?}").replace("${", "$${").replace("%{", "%%{");
+        add("The source of the release. Its checksums are pinned in quorate.lock.", &input);
+    }
+    // Static pods are meant for Kubernetes, whose API server compacts etcd.
+    if matches!(runner, Runner::Systemd) && !has_kubernetes {
+        let comment = "Discards history after 8 hours. Remove this if Kubernetes uses the cluster.";
+        add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
+    }
+    let comment =
+        "Daily snapshots on each host. Add `s3` or `copy` to store them off the hosts too.";
+    add(comment, r#"snapshots = { schedule = "daily", keep = 7 }"#);
+    text
+}
+
+/// Returns the text of the file. `more` are further inputs of the etcd module, and `kubernetes` is
+/// the call of the module that uses it.
+fn configuration(
+    members: &[MemberArg],
+    user: Option<&str>,
+    runner: Runner,
+    more: &str,
+    kubernetes: Option<&str>,
+) -> String {
+    let clients = kubernetes.unwrap_or(ENDPOINTS_OUTPUT);
+    let width = members.iter().map(|member| quoted(&member.name).len()).max().unwrap_or_default();
+    let row = |member: &MemberArg| {
+        let name = member.dns_name.as_ref().map(|name| format!(" # {name}")).unwrap_or_default();
+        let key = quoted(&member.name);
+        format!("    {key:width$} = \"{}\"{name}\n", member.address)
+    };
+    let members: String = members.iter().map(row).collect();
+    let user =
+        user.map(|user| format!("\n  # The SSH user for all hosts.\n  host_user = \"{user}\"\n"));
+    format!(
+        r#"module "etcd" {{
+  source = "{}"
+{}
+  # Edit this map to add, replace or remove members. They join and leave one at a time.
+  members = {{
+{members}  }}
+{more}}}
+
+{clients}"#,
+        runner.module(),
+        user.unwrap_or_default()
+    )
+}
+
+/// Quotes an object key unless it is an identifier.
+pub fn quoted(name: &str) -> String {
+    let is_identifier = !name.contains('.') && name.starts_with(|c: char| c.is_ascii_alphabetic());
+    if is_identifier { name.to_owned() } else { format!("\"{name}\"") }
+}
+
+/// Creates a file. Fails if it already exists.
+pub fn create_file(path: &str, text: &str) -> Result<(), Diagnostic> {
+    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    written.map_err(|error| {
+        let detail = format!("Creating {path} failed: {error}.");
+        Diagnostic::external("Cannot write the configuration", detail)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::source::Sources;
+    use quorate_engine::syntax;
+
+    use super::*;
+    use crate::reference::tests::assert_valid;
+
+    fn members(texts: &[&str]) -> Vec<MemberArg> {
+        texts.iter().map(|text| text.parse().unwrap()).collect()
+    }
+
+    #[test]
+    fn configuration_is_valid_and_formatted_and_lists_all_members() {
+        for (given, user, runner, lines) in [
+            (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 23),
+            (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 24),
+        ] {
+            let members = members(given);
+            assert_eq!(user_of(&members).unwrap(), user);
+            let text = configuration(
+                &members,
+                user,
+                runner,
+                &production_inputs(runner, &EtcdArgs::default(), false),
+                None,
+            );
+            let source = Sources::default().add(CONFIGURATION, text.as_str());
+            assert_eq!(syntax::format(&text, source).unwrap(), text);
+            assert_valid([(CONFIGURATION, text.as_str())].into_iter().collect());
+            assert_eq!(text.lines().count(), lines, "{text}");
+            assert!(text.contains(runner.module()), "{text}");
+            members.iter().for_each(|member| assert!(text.contains(&member.address.to_string())));
+        }
+    }
+
+    #[test]
+    fn configuration_pins_the_version_and_compacts_unless_kubernetes_does() {
+        let mirror = EtcdArgs { etcd_mirror: Some("a${b}".into()), etcd_package: false };
+        let package = EtcdArgs { etcd_mirror: None, etcd_package: true };
+        let inputs =
+            ["etcd_version =", r#"etcd_mirror = "a$${b}""#, "auto-compaction", "snapshots ="];
+        for (runner, etcd, expected) in [
+            (Runner::Kubelet, EtcdArgs::default(), [true, false, false, true]),
+            (Runner::Systemd, mirror, [true; 4]),
+            (Runner::Systemd, package, [false, false, true, true]),
+        ] {
+            let text = production_inputs(runner, &etcd, false);
+            assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
+            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text, None);
+            assert_valid([(CONFIGURATION, text)].into_iter().collect());
+        }
+    }
+
+    /// Returns the words of a configuration without its comments and commas.
+    fn words(text: &str) -> Vec<&str> {
+        let code = text.lines().filter_map(|line| line.split('#').next());
+        code.flat_map(|line| line.split([' ', ','])).filter(|word| !word.is_empty()).collect()
+    }
+
+    #[test]
+    fn command_in_the_readme_writes_the_example_in_the_readme() {
+        #[derive(clap::Parser)]
+        struct Init {
+            #[command(flatten)]
+            args: crate::commands::init::migrate::InitArgs,
+        }
+        let readme = include_str!("../../../README.md");
+        let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
+        let command = block("```sh\nquorate init ").replace(" -", " --").replace('\\', "");
+        let command = ["init"].into_iter().chain(command.split_whitespace());
+        let args = <Init as clap::Parser>::parse_from(command).args;
+
+        let user = user_of(&args.members).unwrap();
+        let inputs = production_inputs(Runner::Systemd, &args.etcd, true);
+        let kubernetes = args.kubernetes.module(user);
+        let text =
+            configuration(&args.members, user, Runner::Systemd, &inputs, kubernetes.as_deref());
+        assert_eq!(words(&text), words(block("```hcl\n")));
+        let source = Sources::default().add(CONFIGURATION, text.as_str());
+        assert_eq!(syntax::format(&text, source).unwrap(), text);
+        assert_valid([(CONFIGURATION, text)].into_iter().collect());
+    }
+
+    #[test]
+    fn invalid_member_arguments_are_rejected() {
+        for text in
+            ["10.0.0.6", "a=", "=10.0.0.6", "a=localhost", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"]
+        {
+            assert!(text.parse::<MemberArg>().is_err(), "{text}");
+        }
+        assert!(user_of(&members(&["a=ada@10.0.0.6", "b=10.0.0.7"])).is_err());
+    }
+
+    #[test]
+    fn duplicate_names_and_addresses_are_rejected() {
+        assert!(check_unique(&members(&["a=10.0.0.6", "b=10.0.0.7"])).is_ok());
+        for repeated in [
+            ["a=10.0.0.6", "a=10.0.0.7"],
+            ["a=10.0.0.6", "b=10.0.0.6"],
+            ["a=10.0.0.6", "b=::ffff:10.0.0.6"],
+            ["a=fd00::7", "b=fd00:0::7"],
+        ] {
+            assert!(check_unique(&members(&repeated)).is_err(), "{repeated:?}");
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Backend initialization and state migration for `init`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args as ClapArgs;
+use quorate_engine::advice::{Quorate, help};
+use quorate_engine::config::{Config, DiskFiles, values_of};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::{Backend, Overwrite};
+use quorate_providers::backend::{Kind, Settings};
+
+use super::configuration::{EtcdArgs, MemberArg};
+use super::kubernetes::KubernetesArgs;
+use crate::args::switch;
+use crate::backend::{
+    SavedBackend, audit, configured_settings, connect, lock, setting_text, verify_locking,
+};
+use crate::keys::signing;
+use crate::process::context::{Context, Stop};
+use crate::ui::MIGRATE;
+
+/// Arguments of `init`.
+#[derive(Clone, Debug, Default, ClapArgs)]
+#[command(mut_arg("input", switch))]
+pub struct InitArgs {
+    /// Generate a configuration for a new cluster with these members.
+    #[arg(value_name = "NAME=[USER@]ADDRESS")]
+    pub members: Vec<MemberArg>,
+    /// The etcd installation of a new cluster.
+    #[command(flatten)]
+    pub etcd: EtcdArgs,
+    /// The Kubernetes nodes that use a new cluster.
+    #[command(flatten)]
+    pub kubernetes: KubernetesArgs,
+    /// A backend setting, or a file of NAME = VALUE lines, to merge with the backend block. Secrets
+    /// are not allowed.
+    #[arg(long, value_name = "NAME=VALUE|FILE")]
+    pub backend_config: Vec<String>,
+    /// Use the configured backend without migrating the existing state.
+    #[arg(long, conflicts_with = "migrate_state")]
+    pub reconfigure: bool,
+    /// Copy the existing state to the configured backend.
+    #[arg(long)]
+    pub migrate_state: bool,
+    /// Like -migrate-state, but do not prompt, and overwrite any state in the new backend.
+    #[arg(long)]
+    pub force_copy: bool,
+    /// With "false", as in a pipeline: never prompt, and add no checksum or signing key.
+    #[arg(long, default_value_t = true)]
+    pub input: bool,
+}
+
+/// Initializes the configured backend for this directory, migrating the state if requested.
+pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> Result<(), Stop> {
+    let block = config.settings.backend.as_ref();
+    let old = if args.reconfigure {
+        // An unreadable settings file is overwritten.
+        SavedBackend::read().unwrap_or_default()
+    } else {
+        SavedBackend::read()?
+    };
+    let mut given = if args.reconfigure { BTreeMap::new() } else { old.given.clone() };
+    let kind = block.and_then(|block| Kind::named(block.label.as_deref()?).ok());
+    if kind != Some(old.settings.kind()) {
+        given.clear();
+    }
+    given.extend(assignments(context, kind, &args.backend_config)?);
+    let settings = configured_settings(block, &given, &mut context.diagnostics)?;
+    let backend = connect(&context.environment, &settings)?;
+    if !old.is(&settings) {
+        verify_locking(context, &*backend)?;
+        if !args.reconfigure {
+            move_state(context, args, &old, backend.clone())?;
+        }
+    }
+    // A CI job would not commit the key, and the next job could not verify the state.
+    if args.input {
+        signing::create(context, &*backend, Overwrite::IfNewer)?;
+    }
+    let untouched = old.is(&settings) && old.given == given;
+    if untouched && settings == Settings::new(Kind::Local) {
+        return Ok(());
+    }
+    SavedBackend { settings, given }.save()?;
+    Ok(())
+}
+
+/// Merges all `-backend-config` settings and files. Later values take precedence.
+fn assignments(
+    context: &mut Context,
+    kind: Option<Kind>,
+    given: &[String],
+) -> Result<BTreeMap<String, String>, Stop> {
+    let mut merged = BTreeMap::new();
+    for text in given {
+        let settings = match text.split_once('=') {
+            Some((name, value)) => vec![(name.to_owned(), value.to_owned())],
+            None => file(context, text)?,
+        };
+        for (name, value) in settings {
+            // Later commands need these settings, so a secret would be saved to disk.
+            if let Some(variables) = kind.and_then(|kind| Settings::is_secret(kind, &name, &value))
+            {
+                let detail = format!(
+                    "{name:?} is a secret, and \"init\" would save it to disk in plain text."
+                );
+                let help = format!("Set {} in the environment instead.", variables.join(" or "));
+                return Err(Diagnostic::error("Invalid backend setting", detail).help(help).into());
+            }
+            merged.insert(name, value);
+        }
+    }
+    Ok(merged)
+}
+
+/// Reads a file of `name = value` lines.
+fn file(context: &mut Context, path: &str) -> Result<Vec<(String, String)>, Stop> {
+    let Context { sources, diagnostics, .. } = context;
+    let values = values_of(path, &DiskFiles::default(), sources, diagnostics)?;
+    let texts = values.into_iter().map(|(name, (value, at))| match setting_text(&value) {
+        Some(text) => Ok((name.to_string(), text)),
+        None => {
+            let detail = format!("{name:?} must be a string, a number or a bool.");
+            Err(Diagnostic::error("Invalid backend setting", detail).at(at).into())
+        }
+    });
+    texts.collect()
+}
+
+/// Copies the state of the old backend, if it has one.
+fn move_state(
+    context: &mut Context,
+    args: &InitArgs,
+    old: &SavedBackend,
+    to: Arc<dyn Backend>,
+) -> Result<(), Stop> {
+    let from = connect(&context.environment, &old.settings)?;
+    if from.read()?.is_none() {
+        return Ok(());
+    }
+    if !args.migrate_state && !args.force_copy {
+        let detail = format!(
+            "The state is stored in {}, but the configuration now specifies {}.",
+            from.location(),
+            to.location()
+        );
+        let help = help!(
+            "Run \"{}\" to copy the state, or \"{}\" to use the new backend without copying it.",
+            Quorate::Init.with("-migrate-state"),
+            Quorate::Init.with("-reconfigure")
+        );
+        return Err(Diagnostic::error("Backend configuration changed", detail).help(help).into());
+    }
+    if !args.force_copy && !context.ui.approve(&MIGRATE, args.input)? {
+        return Err(Diagnostic::error("State migration cancelled", "Nothing was changed.").into());
+    }
+    let overwrite = if args.force_copy { Overwrite::Forced } else { Overwrite::IfNewer };
+    let source = lock(context, from, "init", Duration::ZERO)?;
+    signing::create(context, &*to, Overwrite::IfNewer)?;
+    let mut target = lock(context, to, "init", Duration::ZERO)?;
+    audit::push(&mut target, source.state().clone(), overwrite)?;
+    let from = source.location();
+    let to = target.location();
+    Ok(context.ui.line(format_args!("Copied the state from {from} to {to}.\n"))?)
+}

@@ -1,0 +1,6 @@
+//! The files that commands keep on this machine, other than the state.
+
+pub mod atomic_file;
+pub mod downloads;
+pub mod plan_file;
+pub mod releases;

@@ -1,0 +1,51 @@
+//! Connects the store of etcd releases to the user's cache directory and terminal.
+
+use std::sync::{Mutex, PoisonError};
+
+use quorate_engine::diag::{Diagnostic, Fault};
+use quorate_engine::world::activity::Activity;
+use quorate_providers::etcd::release::{DownloadEvent, LOCK_FILE, LockedReleaseData, ReleaseStore};
+
+use crate::process::environment::Environment;
+use crate::trust;
+use crate::view::meter::Ticker;
+use crate::wording::text::clean;
+
+/// Returns the store of etcd releases. It reports downloads on standard error.
+pub fn store(environment: &Environment) -> ReleaseStore {
+    let cache = environment.cache_home().map(|home| home.join("quorate"));
+    let ticker = Mutex::<Ticker>::default();
+    let report = move |event: DownloadEvent<'_>| {
+        report(&mut ticker.lock().unwrap_or_else(PoisonError::into_inner), event);
+    };
+    let environment = environment.clone();
+    let permit = move |mirror: &str| check_mirror(&environment, mirror);
+    ReleaseStore::new(cache, Box::new(permit), Box::new(report))
+}
+
+/// Returns the releases in the lock file, for the commands that review a configuration. For them, a
+/// mirror without a grant is a verdict on the configuration.
+pub fn locked(environment: &Environment) -> LockedReleaseData {
+    let environment = environment.clone();
+    LockedReleaseData::new(Box::new(move |mirror: &str| {
+        let checked = check_mirror(&environment, mirror);
+        checked.map_err(|error| Diagnostic { fault: Fault::User, ..error })
+    }))
+}
+
+fn check_mirror(environment: &Environment, mirror: &str) -> Result<(), Diagnostic> {
+    trust::check(environment, "etcd_mirror", [mirror])
+}
+
+fn report(ticker: &mut Ticker, event: DownloadEvent<'_>) {
+    match event {
+        DownloadEvent::Started(location) => anstream::eprintln!("Fetching {}...", clean(location)),
+        DownloadEvent::Received(done, total) => {
+            ticker.show(Activity::transfer("downloading", done, total))
+        }
+        DownloadEvent::Ended => *ticker = Ticker::default(),
+        DownloadEvent::Locked(name) => {
+            anstream::eprintln!("Recorded the checksums of {name} in {LOCK_FILE}. Commit it.");
+        }
+    }
+}

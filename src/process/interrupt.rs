@@ -1,0 +1,153 @@
+//! Starts the async runtime and handles termination signals. Before any change is made, a signal
+//! exits immediately. After that, the first signal lets running operations finish, and the second
+//! aborts them.
+
+use std::future::poll_fn;
+use std::process::Command;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::Poll;
+
+use quorate_engine::apply::Stop;
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::Lease;
+use quorate_transport::Hosts;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::sync::watch;
+
+use super::exit::Exit;
+use crate::backend::store_errors::state_failed;
+
+/// Handles signals while a command works with hosts.
+pub struct Interrupts {
+    /// True once changes may be made. The signal handler holds the lock during an early exit.
+    acting: Arc<Mutex<bool>>,
+    /// Tells a running apply when to stop.
+    pub stop: watch::Receiver<Stop>,
+}
+
+/// Starts the runtime and installs the signal handlers. Until changes begin, a signal closes all
+/// connections, releases `lease` and exits.
+pub fn runtime(
+    lease: Option<Arc<dyn Lease>>,
+    hosts: Arc<Hosts>,
+) -> Result<(Runtime, Interrupts), Diagnostic> {
+    listen(lease, hosts).map_err(|error| {
+        let detail = format!("Starting the I/O threads failed: {error}.");
+        Diagnostic::external("Cannot start threads", detail)
+    })
+}
+
+fn listen(
+    lease: Option<Arc<dyn Lease>>,
+    hosts: Arc<Hosts>,
+) -> std::io::Result<(Runtime, Interrupts)> {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let (sender, stop) = watch::channel(Stop::Run);
+    let acting = Arc::<Mutex<bool>>::default();
+    let phase = acting.clone();
+    let entered = runtime.enter();
+    let mut signals = Signals::new()?;
+    drop(entered);
+    runtime.spawn(async move {
+        for stop in [Stop::Finish, Stop::Abort] {
+            tokio::select! {
+                () = signals.next() => {}
+                () = sender.closed() => return,
+            }
+            let is_acting = phase.lock().unwrap_or_else(PoisonError::into_inner);
+            if !*is_acting {
+                tokio::spawn(exit_on_next_signal(signals));
+                tokio::task::block_in_place(|| release_and_exit(lease.as_deref(), &hosts));
+                return;
+            }
+            print_notice(match stop {
+                Stop::Abort => {
+                    "Interrupted again. Stopping immediately. The state records unfinished changes."
+                }
+                _ => {
+                    "Interrupted. Waiting for running operations to finish. Interrupt again to \
+                     stop immediately."
+                }
+            });
+            sender.send_replace(stop);
+        }
+    });
+    Ok((runtime, Interrupts { acting, stop }))
+}
+
+impl Interrupts {
+    /// Waits until the user interrupts.
+    pub async fn stopped(&self) {
+        if self.stop.clone().wait_for(|stop| *stop != Stop::Run).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    /// Marks the start of changes. From now on, the first signal stops gracefully.
+    pub fn begin_changes(&self) {
+        *self.acting.lock().unwrap_or_else(PoisonError::into_inner) = true;
+    }
+
+    /// Marks all changes as undone, so that a signal exits immediately again.
+    pub fn end_changes(&self) {
+        *self.acting.lock().unwrap_or_else(PoisonError::into_inner) = false;
+    }
+}
+
+/// Listeners for SIGINT, SIGTERM, SIGQUIT and SIGHUP.
+struct Signals(Vec<Signal>);
+
+impl Signals {
+    fn new() -> std::io::Result<Signals> {
+        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
+        if !ignores_hangup() {
+            kinds.push(SignalKind::hangup());
+        }
+        let signals = kinds.into_iter().map(signal);
+        signals.collect::<std::io::Result<_>>().map(Signals)
+    }
+
+    async fn next(&mut self) {
+        poll_fn(|context| {
+            let is_here = |signal: &mut Signal| signal.poll_recv(context).is_ready();
+            if self.0.iter_mut().any(is_here) { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+}
+
+/// Returns true if SIGHUP is ignored, as under `nohup`. Installing a handler would undo that.
+fn ignores_hangup() -> bool {
+    let Ok(status) = std::fs::read_to_string("/proc/self/status") else {
+        // macOS has no /proc. A child inherits an ignored signal, and so survives it.
+        let probe = Command::new("/bin/sh").args(["-c", "kill -HUP $$"]).env_clear().status();
+        return probe.is_ok_and(|status| status.success());
+    };
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|signals| u64::from_str_radix(signals.trim(), 16).ok());
+    // The lowest bit is signal 1, SIGHUP.
+    ignored.is_some_and(|signals| signals & 1 == 1)
+}
+
+/// Exits on the next signal, in case the backend is slow to release the lock.
+async fn exit_on_next_signal(mut signals: Signals) {
+    signals.next().await;
+    std::process::exit(i32::from(Exit::Interrupted.code()));
+}
+
+fn release_and_exit(lease: Option<&dyn Lease>, hosts: &Hosts) {
+    hosts.abandon();
+    crate::files::downloads::remove_own();
+    // Unlike a file lock, a remote lock would outlive the process.
+    if let Some(Err(error)) = lease.map(Lease::release) {
+        let Diagnostic { detail, help, .. } = state_failed(&error);
+        print_notice(&format!("{detail}\n{}", help.unwrap_or_default().plain()));
+    }
+    print_notice("Interrupted. Nothing was changed.");
+    std::process::exit(i32::from(Exit::Interrupted.code()));
+}
+
+fn print_notice(text: &str) {
+    anstream::eprintln!("\n{text}");
+}

@@ -1,0 +1,7 @@
+//! What the commands that change hosts share: the session, progress and their last lines.
+
+pub mod condition;
+pub mod maintenance;
+pub mod new_keys;
+pub mod reporter;
+pub mod session;
