@@ -1,5 +1,5 @@
 //! Every remediation that a message suggests for an etcd member or its data. Operators follow these
-//! during incidents, so `tests/lab_e2e/advice.rs` tests each one on real hosts.
+//! during incidents, so `tests/hosts/advice.rs` tests each one on real hosts.
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Argument, Help, Quorate, help};

@@ -1,5 +1,5 @@
 //! Simulates `etcdctl auth enable` with users that authenticate by certificate.
-//! `tests/lab_e2e/authentication.rs` compares these answers with those of real etcd releases.
+//! `tests/hosts/authentication.rs` compares these answers with those of real etcd releases.
 
 use std::collections::BTreeSet;
 

@@ -40,7 +40,7 @@ use std::process::{Command, Output};
 
 /// Returns the directory that contains the cases.
 fn cases() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts")
 }
 
 /// A private working directory and home directory.

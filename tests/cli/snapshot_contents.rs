@@ -9,7 +9,7 @@ use super::saved::{path, refused, succeeds};
 use super::unreachable_hosts::applied;
 
 /// The same snapshot as in the case `snapshot-contents`.
-const BEFORE: &[u8] = include_bytes!("../cases/snapshot-contents/work/before.db");
+const BEFORE: &[u8] = include_bytes!("../transcripts/snapshot-contents/work/before.db");
 
 fn without_configuration() -> Workspace {
     Workspace::of(&super::cases().join("snapshot-contents"))

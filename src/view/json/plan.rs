@@ -2,7 +2,7 @@
 //!
 //! It contains what policy tools read: `resource_changes`, `planned_values`, `variables` and
 //! outputs. Terraform's copies of the configuration and the prior state are left out, because the
-//! tools in `tests/policy` do not need them.
+//! tools in `tests/policy_tools` do not need them.
 
 use std::collections::BTreeMap;
 

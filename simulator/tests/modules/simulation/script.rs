@@ -1,4 +1,4 @@
-//! The actions of a simulation run as data, which `tests/lab_e2e` replays on real hosts.
+//! The actions of a simulation run as data, which `tests/hosts` replays on real hosts.
 
 use serde::{Deserialize, Serialize};
 

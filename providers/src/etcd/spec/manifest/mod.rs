@@ -2,7 +2,7 @@
 //! On real hosts, the plan adds the bootstrap guard and extends the startup probe.
 //!
 //! See phases/etcd/local.go and util/staticpod/utils.go in cmd/kubeadm/app. Real kubeadm releases
-//! generated the golden files, and tests/kubeadm/run regenerates them.
+//! generated the golden files, and tests/kubeadm_parity/run regenerates them.
 //!
 //! Because the files match, kubeadm's documentation applies to them.
 

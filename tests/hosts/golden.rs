@@ -82,6 +82,6 @@ pub fn after_plan(transcript: &str) -> &str {
 
 /// Compares with the file of that name.
 pub fn check(name: &str, found: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab_e2e/golden").join(name);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hosts/golden").join(name);
     snapbox::assert_data_eq!(found, snapbox::Data::read_from(&path, None).raw());
 }

@@ -50,9 +50,9 @@ fn files_in(directory: &str) -> Vec<String> {
 /// A `Reader` then fails unless the procedure executes every block of the section.
 #[test]
 fn a_procedure_follows_every_section_with_code() {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab_e2e/docs");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/hosts/docs");
     let read = |name: &String| fs::read_to_string(directory.join(name)).unwrap();
-    let procedures: String = files_in("tests/lab_e2e/docs").iter().map(read).collect();
+    let procedures: String = files_in("tests/hosts/docs").iter().map(read).collect();
     let blocks = COVERED.into_iter().flat_map(page::blocks).filter(|block| block.is_run);
     let missed = blocks.filter(|block| !procedures.contains(&format!("\"{}\"", block.section)));
     let missed: Vec<String> = missed.map(|block| block.place).collect();
