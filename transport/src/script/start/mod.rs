@@ -22,7 +22,7 @@ pub(crate) use self::pod_steps::PodSettings;
 use self::unit::Unit;
 
 /// The shell functions that an inspection calls.
-pub(super) const LIBRARY: &str = include_str!("start.sh");
+pub(super) const LIBRARY: &str = include_str!("../start.sh");
 
 /// Returns why a host does not meet a requirement, as a clause.
 pub(crate) fn obstacle(host: &Inspection, requirement: &StartRequirement) -> Option<String> {

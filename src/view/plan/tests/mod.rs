@@ -189,9 +189,10 @@ fn drift_that_needs_no_change_is_shown_too() {
 
 #[test]
 fn certificates_and_keys_are_summarized() {
-    const CA: &str = include_str!("../../../providers/tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
+    const CA: &str =
+        include_str!("../../../../providers/tests/x509/fixtures/kubeadm-1.20.2/ca.crt");
     const PEER: &str =
-        include_str!("../../../providers/tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
+        include_str!("../../../../providers/tests/x509/fixtures/kubeadm-1.20.2/peer.crt");
     let with = |certificate: &str| {
         Value::object([
             ("certificate", certificate.into()),

@@ -24,7 +24,7 @@ const LONGEST_TYPE: usize = 100;
 const ARGUMENTS: &str = "Arguments";
 
 macro_rules! examples {
-    ($($name:literal),+) => { [$(($name, include_str!(concat!("reference/examples/", $name, ".hcl")))),+] };
+    ($($name:literal),+) => { [$(($name, include_str!(concat!("examples/", $name, ".hcl")))),+] };
 }
 
 /// One example per type. Importable types include an `import` block.

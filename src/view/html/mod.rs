@@ -17,8 +17,8 @@ use crate::review::{
 use crate::wording::invocation::Invocation;
 use escape::escape;
 
-const STYLE: &str = include_str!("html/style.css");
-const SCRIPT: &str = include_str!("html/script.js");
+const STYLE: &str = include_str!("style.css");
+const SCRIPT: &str = include_str!("script.js");
 /// The script's hash for the Content Security Policy, which blocks all other scripts.
 const SCRIPT_SHA256: &str = "2xKJuAv8BeW6NNfo2nX2VUYc7qYZthCukFhNYFo9MsU=";
 

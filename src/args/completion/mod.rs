@@ -25,9 +25,9 @@ impl Shell {
     /// Returns the completion script for this shell.
     pub fn script(self) -> &'static str {
         match self {
-            Shell::Bash => include_str!("completion/bash.sh"),
-            Shell::Zsh => include_str!("completion/zsh.sh"),
-            Shell::Fish => include_str!("completion/fish.fish"),
+            Shell::Bash => include_str!("bash.sh"),
+            Shell::Zsh => include_str!("zsh.sh"),
+            Shell::Fish => include_str!("fish.fish"),
         }
     }
 }
