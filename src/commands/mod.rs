@@ -80,7 +80,7 @@ pub enum Command {
     #[command(
         after_help = "Example:\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init a=10.0.0.6 -node cp0=10.0.0.10 -control-plane-endpoint=lb:6443\n  quorate init -migrate-state"
     )]
-    Init(migrate::InitArgs),
+    Init(init::migrate::InitArgs),
     /// Generate a configuration for an existing cluster.
     #[command(after_help = "Example:\n  quorate adopt root@10.0.0.6")]
     Adopt(adopt::AdoptArgs),
