@@ -7,8 +7,8 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::provider::schema::Role;
 use quorate_engine::provider::{PlanRequest, Planned, Refusal, Resource};
 use quorate_engine::quorum::{
-    ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind, ObservedCluster,
-    ObservedMember, ProbeResult, Rollout, group_into_clusters,
+    ChangePhase, ChangeRef, ClusterCondition, MemberChange, MemberChangeKind, MemberKey,
+    MemberKeys, ObservedCluster, ObservedMember, ProbeResult, Rollout, group_into_clusters,
 };
 use quorate_engine::value::{Type, Value};
 use quorate_engine::world::Step;
@@ -108,7 +108,7 @@ fn observe(input: &Input<'_>, resource: &dyn Resource) -> ObservedCluster {
         };
         members.insert(addr(member.name), observed);
     }
-    let clusters = group_into_clusters(&members, &|_| resource.membership());
+    let clusters = group_into_clusters(&members, &AllOfType(resource));
     let [mut cluster] = clusters.try_into().unwrap();
     if input.is_restoring {
         cluster.condition = ClusterCondition::Restoring;
@@ -186,5 +186,14 @@ fn new_request<'r>(
         is_part_of_restore: false,
         removed_cas: &[],
         missing: &[],
+    }
+}
+
+/// Reads every object as a member of one type, whatever its address says.
+struct AllOfType<'r>(&'r dyn Resource);
+
+impl MemberKeys for AllOfType<'_> {
+    fn member_key(&self, _addr: &InstanceAddr, attrs: &Value) -> Option<MemberKey> {
+        self.0.membership()?.member_key(attrs)
     }
 }
