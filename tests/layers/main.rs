@@ -1,0 +1,147 @@
+//! Holds the layers that docs/internals/architecture.md describes. Cargo rules out cycles between
+//! crates, but nothing else rules them out between modules.
+
+#![allow(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use regex::Regex;
+
+#[test]
+fn engine_stages_import_only_earlier_ones() {
+    let layers = "diag world quorum provider state evaluation scope observed plan event observe \
+                  preflight prepare apply";
+    assert_layers("engine", &[], layers);
+}
+
+#[test]
+fn providers_import_only_lower_layers() {
+    let layers = "advice builtin_block lint releases rules seal units attrs import_id backend tls \
+                  kube etcd_api host modules kubelet pki kubeadm etcd service_clients registry";
+    assert_layers("providers", &[], layers);
+}
+
+#[test]
+fn etcd_resources_import_only_lower_layers() {
+    let layers = "spec release activity wait runner topology plan files_only resource safety";
+    assert_layers("providers", &["etcd"], layers);
+}
+
+#[test]
+fn operations_import_only_earlier_ones() {
+    let layers = "backup contents adopt health restore defrag rolling clients registry";
+    assert_layers("operations", &[], layers);
+}
+
+#[test]
+fn crates_depend_only_on_lower_ones() {
+    let crates = ["engine/language", "engine", "transport", "providers", "operations", "simulator"];
+    for (index, directory) in crates.iter().enumerate() {
+        let manifest = fs::read_to_string(root().join(directory).join("Cargo.toml")).unwrap();
+        // Cargo accepts a cycle through a dev-dependency, and compiles the crate twice.
+        for higher in &crates[index + 1..] {
+            assert!(!manifest.contains(&format!("quorate-{higher}")), "{directory} uses {higher}");
+        }
+    }
+}
+
+#[test]
+fn finds_grouped_relative_and_inline_imports() {
+    let source = "use crate::{apply, state::{self, State}};\n\
+                  use super::super::observe::Wave;\n\
+                  /// See [`crate::prepare`].\n\
+                  fn f() { crate::event::emit(); }\n\
+                  #[cfg(test)]\nmod tests { use crate::scope; }";
+    let found = imports(source, &["plan", "planner"]);
+    let modules: Vec<&str> = found.iter().map(|path| &*path[0]).collect();
+    assert_eq!(modules, ["apply", "state", "state", "observe", "event"]);
+}
+
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Asserts that `layers` names all children of the module `parent`, and that none of them imports
+/// a later one outside of its tests.
+fn assert_layers(directory: &str, parent: &[&str], layers: &str) {
+    let layers: Vec<&str> = layers.split_whitespace().collect();
+    let source_root = root().join(directory).join("src");
+    let mut existing = BTreeSet::new();
+    let mut upward = Vec::new();
+    for file in rust_files(&source_root) {
+        let relative = file.strip_prefix(&source_root).unwrap().to_str().unwrap();
+        let mut module: Vec<&str> = relative.trim_end_matches(".rs").split('/').collect();
+        module.pop_if(|name| ["mod", "lib"].contains(name));
+        if module.contains(&"tests") {
+            continue;
+        }
+        let Some([layer, ..]) = module.strip_prefix(parent) else { continue };
+        existing.insert((*layer).to_owned());
+        let higher: Vec<_> = layers.iter().skip_while(|name| *name != layer).skip(1).collect();
+        for import in imports(&fs::read_to_string(&file).unwrap(), &module) {
+            let import: Vec<&str> = import.iter().map(String::as_str).collect();
+            if let Some([imported, ..]) = import.strip_prefix(parent)
+                && higher.contains(&imported)
+            {
+                upward.push(format!("{relative} imports {}", import.join("::")));
+            }
+        }
+    }
+    let listed: BTreeSet<String> = layers.into_iter().map(str::to_owned).collect();
+    assert_eq!(existing, listed, "every module of {directory} needs a place in the layers");
+    assert!(upward.is_empty(), "in {directory}:\n{}", upward.join("\n"));
+}
+
+fn rust_files(path: &Path) -> Vec<PathBuf> {
+    if path.is_dir() {
+        let entries = fs::read_dir(path).unwrap();
+        return entries.flat_map(|entry| rust_files(&entry.unwrap().path())).collect();
+    }
+    let is_rust = path.extension().is_some_and(|extension| extension == "rs");
+    if is_rust { vec![path.to_owned()] } else { Vec::new() }
+}
+
+/// Returns the paths in the crate that the source of `module` names, from the crate's root.
+fn imports(source: &str, module: &[&str]) -> Vec<Vec<String>> {
+    static IGNORED: LazyLock<Regex> = LazyLock::new(|| {
+        Regex::new(r"(?m)^ *//.*|^#\[cfg\(test\)\]\n(pub\S* )?mod tests \{(?s:.*)").unwrap()
+    });
+    static TREE: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r"(?-u)\b(crate|super)::[\w:]*(\{[\w\s:,{}*]*\})?").unwrap());
+    let code = IGNORED.replace_all(source, "");
+    let paths = TREE.find_iter(&code).flat_map(|tree| expand(tree.as_str()));
+    paths.map(|path| resolve(&path, module)).collect()
+}
+
+/// Expands `a::{b, c}` to `a::b` and `a::c`.
+fn expand(tree: &str) -> Vec<String> {
+    let mut prefixes = Vec::new();
+    let mut paths = Vec::new();
+    for piece in tree.split_inclusive(['{', ',', '}']) {
+        let name = piece.trim_end_matches(['{', ',', '}']).split_whitespace().next();
+        if piece.ends_with('{') {
+            prefixes.push(name.unwrap_or_default());
+            continue;
+        }
+        paths.extend(name.map(|name| prefixes.concat() + name));
+        if piece.ends_with('}') {
+            prefixes.pop();
+        }
+    }
+    paths
+}
+
+fn resolve(path: &str, module: &[&str]) -> Vec<String> {
+    let mut resolved = module.to_vec();
+    for segment in path.split("::") {
+        match segment {
+            "crate" => resolved.clear(),
+            "super" => resolved.truncate(resolved.len().saturating_sub(1)),
+            name => resolved.push(name),
+        }
+    }
+    resolved.into_iter().map(str::to_owned).collect()
+}
