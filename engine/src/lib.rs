@@ -13,8 +13,8 @@
 //! |---|---|
 //! | [`state`] | What earlier runs have recorded |
 //! | [`evaluation`] | The values and instances of the configuration |
-//! | [`scope`] | The objects that a run covers |
 //! | [`observed`] | What the hosts have reported, as plain data |
+//! | [`scope`] | The objects that a run covers |
 //! | [`plan`] | The changes and their order. Nothing up to here contacts a host. |
 //! | [`event`] | The progress of the stages below |
 //! | [`observe`] | An `Observed`, read from the hosts or derived from the state |

@@ -12,7 +12,7 @@ use regex::Regex;
 
 #[test]
 fn engine_stages_import_only_earlier_ones() {
-    let layers = "diag world quorum provider state evaluation scope observed plan event observe \
+    let layers = "diag world quorum provider state evaluation observed scope plan event observe \
                   preflight prepare apply";
     assert_layers("engine", &[], layers);
 }
