@@ -105,8 +105,7 @@ impl Planner<'_> {
                     // The member needs the old files until it has restarted with the new ones. A
                     // member that is replaced does not restart: it is stopped and created again.
                     let member_stays = !replaced.contains(&reader.addr);
-                    if member_stays && destroy.iter().any(|step| is_dropped(step, reader, planned))
-                    {
+                    if member_stays && moves_all_files(destroy, reader, planned) {
                         *order = ReplaceOrder::CreateThenDestroy;
                     }
                     continue;
@@ -211,12 +210,23 @@ fn restarted_by<'r>(change: &Change, readers: &'r BTreeMap<Host, Vec<Reader>>) -
     on_host.filter(|reader| steps.iter().any(|step| reader.reads(step))).collect()
 }
 
-/// Returns `true` if a step removes a file that the member reads and `planned` does not rewrite.
-fn is_dropped(step: &Step, reader: &Reader, planned: &Planned) -> bool {
-    let Op::RemoveFile { path, .. } = &step.op else { return false };
-    let rewrites =
-        |new: &Step| matches!(&new.op, Op::WriteFile { path: written, .. } if written == path);
-    reader.reads(step) && !planned.steps.iter().any(rewrites)
+/// Returns true if a replacement removes a file that the member reads, and reuses none of the paths
+/// that it removes. One that keeps a path cannot be created first. The verifier refuses it.
+fn moves_all_files(destroy: &[Step], reader: &Reader, planned: &Planned) -> bool {
+    let mut is_read = false;
+    for step in destroy {
+        let Op::RemoveFile { path, .. } = &step.op else { continue };
+        let rewrites =
+            |new: &Step| matches!(&new.op, Op::WriteFile { path: written, .. } if written == path);
+        let Some(new) = planned.steps.iter().find(|new| rewrites(new)) else {
+            is_read |= reader.reads(step);
+            continue;
+        };
+        if new.host == step.host {
+            return false;
+        }
+    }
+    is_read
 }
 
 fn host_of(attrs: &Value) -> Option<Host> {
