@@ -272,6 +272,10 @@ impl Membership for Toy {
     }
 
     fn has_api(&self, attrs: &Value) -> bool {
+        // The health check could not find a member whose host is sealed in the state.
+        if attrs.attr("host").is_some_and(Value::has_sensitive) {
+            return false;
+        }
         attrs.attr("service").is_some_and(|service| !service.is_null())
     }
 

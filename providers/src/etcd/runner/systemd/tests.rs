@@ -101,11 +101,17 @@ fn installed_version_change_triggers_a_restart() {
     let created = created(&old);
     let steps = |config: &Value| lines(&plan(&resource, config, Some(&created)).unwrap().steps);
     assert_eq!(steps(&old), [""; 0]);
-    let new = steps(&but(&config(), [("version", "3.6.17-1".into())]));
+    let new = steps(&but(&config(), [("version", "3.5.37-1".into())]));
     assert_eq!(
         new[2..],
         ["systemctl restart etcd.service", "wait until infra0 has started (at most 120 s)"]
     );
+    let minor = but(&config(), [("version", "3.6.17-1".into())]);
+    let proposed = propose(resource.schema(), &minor, Some(&created));
+    let cluster = running();
+    let case = PlanCase::of(&minor).proposed(&proposed).prior(&created).service(&cluster);
+    assert!(lines(&case.plan(&resource).unwrap().steps).contains(&new[2]));
+
     let skipped = but(&config(), [("version", "3.7.4-1".into())]);
     let proposed = propose(resource.schema(), &skipped, Some(&created));
     let asked = ObservedCluster {
