@@ -73,7 +73,8 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
     let goal = if command == Command::Destroy { Goal::Destroy } else { Goal::Converge };
     let options = args.work.plan_options(goal)?;
     let mut session = Session::open_for(context, &args.work.variables, options.goal)?;
-    let (runtime, interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
+    let (runtime, interrupts) =
+        runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
     let mut locked = session.lock_for(context, command.name(), &args.work)?;
     if options.goal == Goal::RenewOnly {
         session.keep_recipients(&mut locked);
@@ -124,7 +125,8 @@ fn apply_saved(
     plan_file::refuse_flags(&args.work, command)?;
     let mut replay = plan_file::reopen(context, path, &args.work.variables)?;
     replay.refuse_other_checkout(&context.environment)?;
-    let (runtime, interrupts) = runtime(Some(context.locks.clone()), replay.session.hosts.clone())?;
+    let (runtime, interrupts) =
+        runtime(context.held_lock(Some(context.locks.clone())), replay.session.hosts.clone())?;
     let mut locked = replay.session.lock_for(context, command.name(), &args.work)?;
     if replay.goal() == Goal::RenewOnly {
         replay.session.keep_recipients(&mut locked);
@@ -413,7 +415,7 @@ impl Work<'_> {
     }
 }
 
-/// Returns true if the next run still needs `-replace` for an object. It must not replace one twice.
+/// Returns true if the next run still needs `-replace` for an object. None is replaced twice.
 fn is_left_to_replace(addr: &InstanceAddr, outcome: &Outcome, locked: &LockedState) -> bool {
     // Once the old object is gone, a plain apply resumes the creation of its replacement.
     let is_old = |stored: &Stored| stored.status != Status::Creating;

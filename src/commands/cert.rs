@@ -227,7 +227,7 @@ fn hand_out(
     };
     let signers = signers::declared_in(&settings, &context.environment);
     // No host is contacted, but Ctrl-C during a sign command that hangs must release the lock.
-    let issued = with_hosts(locked.lease(), async |_, _| {
+    let issued = with_hosts(context.held_lock(locked.lease()), async |_, _| {
         issue((state, &registry), &cluster, name, args.valid_for, &signers, &*identity)
             .map_err(|refusal| refusal.diagnostic.into())
     })?;

@@ -43,7 +43,7 @@ pub struct DefragArgs {
 pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "defrag", args.lock.lock_timeout)?;
     let vantages = member_hosts(locked.state())?;
-    let outcome = with_hosts(locked.lease(), async |hosts, interrupts| {
+    let outcome = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let steps = plan(context, hosts, &vantages, args.threshold).await?;
         if steps.is_empty() {
             context.ui.line(format_args!(

@@ -8,13 +8,14 @@ use quorate_engine::apply::Halt;
 use quorate_engine::config::{Config, Missing, Settings, VarInputs, load, root_values};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Reported};
 use quorate_engine::source::Sources;
-use quorate_engine::state::{HeldLocks, StoreError};
+use quorate_engine::state::{HeldLocks, Lease, StoreError};
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::WorldError;
 use quorate_providers::modules::builtin_modules;
 
 use super::environment::Environment;
 use super::exit::Exit;
+use super::interrupt::HeldLock;
 use crate::args::{VariableArgs, terraform_names};
 use crate::backend::store_errors::state_failed;
 use crate::keys::identity::LocalIdentity;
@@ -96,6 +97,11 @@ impl From<io::Error> for Stop {
 }
 
 impl Context {
+    /// Returns what a signal handler needs to release a lock, if there is one.
+    pub fn held_lock(&self, lease: Option<Arc<dyn Lease>>) -> Option<HeldLock> {
+        Some(HeldLock { lease: lease?, invocation: self.ui.invocation.clone() })
+    }
+
     /// Reads the configuration of the working directory.
     pub fn config(&mut self) -> Result<Config, Stop> {
         self.diagnostics.extend_with(terraform_names::files());

@@ -17,6 +17,15 @@ use tokio::sync::watch;
 
 use super::exit::Exit;
 use crate::backend::store_errors::state_failed;
+use crate::wording::invocation::Invocation;
+
+/// A state lock that a signal must release.
+pub struct HeldLock {
+    /// Releases the lock.
+    pub lease: Arc<dyn Lease>,
+    /// Completes the advice if that fails.
+    pub invocation: Invocation,
+}
 
 /// Handles signals while a command works with hosts.
 pub struct Interrupts {
@@ -27,21 +36,18 @@ pub struct Interrupts {
 }
 
 /// Starts the runtime and installs the signal handlers. Until changes begin, a signal closes all
-/// connections, releases `lease` and exits.
+/// connections, releases `lock` and exits.
 pub fn runtime(
-    lease: Option<Arc<dyn Lease>>,
+    lock: Option<HeldLock>,
     hosts: Arc<Hosts>,
 ) -> Result<(Runtime, Interrupts), Diagnostic> {
-    listen(lease, hosts).map_err(|error| {
+    listen(lock, hosts).map_err(|error| {
         let detail = format!("Starting the I/O threads failed: {error}.");
         Diagnostic::external("Cannot start threads", detail)
     })
 }
 
-fn listen(
-    lease: Option<Arc<dyn Lease>>,
-    hosts: Arc<Hosts>,
-) -> std::io::Result<(Runtime, Interrupts)> {
+fn listen(lock: Option<HeldLock>, hosts: Arc<Hosts>) -> std::io::Result<(Runtime, Interrupts)> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (sender, stop) = watch::channel(Stop::Run);
     let acting = Arc::<Mutex<bool>>::default();
@@ -58,7 +64,7 @@ fn listen(
             let is_acting = phase.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_acting {
                 tokio::spawn(exit_on_next_signal(signals));
-                tokio::task::block_in_place(|| release_and_exit(lease.as_deref(), &hosts));
+                tokio::task::block_in_place(|| release_and_exit(lock.as_ref(), &hosts));
                 return;
             }
             print_notice(match stop {
@@ -136,13 +142,15 @@ async fn exit_on_next_signal(mut signals: Signals) {
     std::process::exit(i32::from(Exit::Interrupted.code()));
 }
 
-fn release_and_exit(lease: Option<&dyn Lease>, hosts: &Hosts) {
+fn release_and_exit(lock: Option<&HeldLock>, hosts: &Hosts) {
     hosts.abandon();
     crate::files::downloads::remove_own();
     // Unlike a file lock, a remote lock would outlive the process.
-    if let Some(Err(error)) = lease.map(Lease::release) {
+    if let Some(HeldLock { lease, invocation }) = lock
+        && let Err(error) = lease.release()
+    {
         let Diagnostic { detail, help, .. } = state_failed(&error);
-        print_notice(&format!("{detail}\n{}", help.unwrap_or_default().plain()));
+        print_notice(&format!("{detail}\n{}", invocation.text(help.unwrap_or_default())));
     }
     print_notice("Interrupted. Nothing was changed.");
     std::process::exit(i32::from(Exit::Interrupted.code()));

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::advice::{Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::world::{Host, Op};
 use serde_json::Value as Json;
@@ -12,13 +12,13 @@ use super::sections::host_of;
 use crate::wording::text::some_of;
 
 /// Lists the directory trees, the snapshots and the keys that the plan permanently deletes.
-pub fn deleted(plan: &Plan) -> Vec<String> {
+pub fn deleted(plan: &Plan) -> Vec<Help> {
     let trees = on_hosts(plan, |op| match op {
         Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
         _ => None,
     });
     let keys = plan.objects.iter().filter_map(|object| lost_key(plan, object));
-    trees.into_iter().chain(pruned_snapshots(plan)).chain(keys).collect()
+    trees.into_iter().chain(pruned_snapshots(plan)).map(Help::from).chain(keys).collect()
 }
 
 /// Lists the snapshots that the job will prune only because the plan lowers a limit. The numbers
@@ -78,7 +78,7 @@ fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
 }
 
 /// Describes the key that is lost with an object, if the state holds its only copy.
-fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
+fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<Help> {
     if !matches!(object.change.action(), Action::Delete | Action::Replace) {
         return None;
     }
@@ -89,8 +89,8 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<String> {
             new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
         is_similar && new.change.action() == Action::Create
     });
-    let hint = successor.map_or(String::new(), |_| {
-        help!(" (to rename it instead, first run `{}`)", Quorate::StateMv).plain()
+    let hint = successor.map_or(Help::default(), |_| {
+        help!(" (to rename it instead, first run `{}`)", Quorate::StateMv)
     });
-    Some(format!("{}{hint}", keys.description))
+    Some(Help::from(keys.description) + hint)
 }

@@ -47,7 +47,8 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     locked_out: Vec<String>,
     set_aside: Vec<String>,
-    deleted: Vec<String>,
+    #[serde(serialize_with = "plain_lines")]
+    deleted: Vec<Help>,
     forgotten_keys: Vec<SealedKeys>,
     #[serde(skip_serializing_if = "Option::is_none")]
     offline: Option<Offline>,
@@ -123,7 +124,10 @@ impl Summary {
     pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
         let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
         fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
-        let deleted = self.deleted.iter().map(|what| format!("Permanently deleted: {what}"));
+        let deleted = self
+            .deleted
+            .iter()
+            .map(|what| invocation.text(help!("Permanently deleted: {}", what.clone())));
         let mut losses: Vec<String> = deleted.collect();
         for keys in &self.forgotten_keys {
             losses.push(format!(

@@ -23,7 +23,7 @@ use quorate_engine::prepare::prepare;
 use quorate_engine::provider::{Env, Registry};
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
-use quorate_engine::state::{Backend, Holder, Lease, LockedState, Overwrite, State, Status};
+use quorate_engine::state::{Backend, Holder, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
 use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::restore;
@@ -43,7 +43,7 @@ use crate::keys::recipients;
 use crate::keys::signing::{self, KeyFile};
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
-use crate::process::interrupt::{Interrupts, runtime};
+use crate::process::interrupt::{HeldLock, Interrupts, runtime};
 use crate::process::log::Logged;
 use crate::trust::{self, signers};
 
@@ -112,11 +112,11 @@ fn etcd_login(environment: &Environment) -> Option<Login> {
 
 /// Runs `work` with host connections and closes them afterwards, even on failure.
 pub fn with_hosts<T>(
-    lease: Option<Arc<dyn Lease>>,
+    lock: Option<HeldLock>,
     work: impl AsyncFnOnce(&Hosts, &mut Interrupts) -> Result<T, Stop>,
 ) -> Result<T, Stop> {
     let hosts = Arc::new(hosts());
-    let (runtime, mut interrupts) = runtime(lease, hosts.clone())?;
+    let (runtime, mut interrupts) = runtime(lock, hosts.clone())?;
     runtime.block_on(async {
         let outcome = work(&hosts, &mut interrupts).await;
         hosts.close().await;

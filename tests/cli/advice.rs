@@ -43,13 +43,15 @@ fn refusal_has_the_directory_and_the_variables_but_no_secret() {
 }
 
 #[test]
-fn stale_saved_plan_is_made_again_with_its_own_options() {
+fn failed_saved_plan_is_made_again_with_its_own_options() {
     let workspace = applied(SYSTEMD);
-    let saved = succeeds(&workspace, "quorate -C . plan -destroy -target=module.etcd -out=p");
+    let file = path(&workspace, "hosts/infra0/etc/etcd/ca.crt");
+    fs::remove_file(&file).unwrap();
+    let saved = succeeds(&workspace, "quorate -C . plan -target=module.etcd -out=p");
     assert!(saved.contains("quorate -C . apply \"p\""), "{saved}");
-    succeeds(&workspace, "quorate destroy -auto-approve");
-    let why = refused(&workspace, "quorate -C . apply p", 1);
-    assert!(why.contains("quorate -C . plan -target=module.etcd -out=FILE -destroy"), "{why}");
+    fs::write(&file, "written after the plan").unwrap();
+    let why = refused(&workspace, "quorate -C . apply p", 3);
+    assert!(why.contains("quorate -C . plan -target=module.etcd -out=FILE"), "{why}");
 }
 
 #[test]

@@ -53,6 +53,8 @@ struct WaitState {
     last_report: Instant,
     /// The last error that was reported.
     last_error: String,
+    /// The advice that came with the latest status.
+    advice: Option<Help>,
     /// Since when every poll has failed.
     unreachable_since: Option<Instant>,
 }
@@ -67,6 +69,7 @@ impl WaitState {
             last_log_query: None,
             last_report: begun,
             last_error: String::new(),
+            advice: None,
             unreachable_since: None,
         }
     }
@@ -202,7 +205,8 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
                     Some(work) => format!("progress stopped while {work}; {why_pending}"),
                     None => why_pending,
                 };
-                return Err(self.not_met(state.begun, &why, Some(HELP)));
+                let help = state.advice.take().unwrap_or_else(|| HELP.into());
+                return Err(self.not_met(state.begun, &why, Some(help)));
             }
             // `follow` reports progress itself, so this only fills a silence.
             let silent_since = state.last_report.max(progress.time);
@@ -214,12 +218,12 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         }
     }
 
-    fn not_met(&self, begun: Instant, why: &str, help: Option<&str>) -> WaitError {
+    fn not_met(&self, begun: Instant, why: &str, help: Option<Help>) -> WaitError {
         let elapsed = begun.elapsed().as_secs_f64();
         let error = WorldError {
             summary: "Condition not met",
             detail: format!("{} failed after {elapsed:.1} s: {why}", title(self.step)),
-            help: help.map(Help::from),
+            help,
             effect: FailureEffect::NotDone,
             kind: None,
         };
@@ -231,13 +235,27 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     /// # Errors
     /// Fails if the condition can never be met.
     fn pending_reason(&self, state: &mut WaitState) -> Result<Option<String>, WaitError> {
-        let status = (self.status)(&state.replies);
+        state.advice = None;
+        self.reason_of((self.status)(&state.replies), state)
+    }
+
+    fn reason_of(
+        &self,
+        status: WaitStatus,
+        state: &mut WaitState,
+    ) -> Result<Option<String>, WaitError> {
         state.is_busy = matches!(status, WaitStatus::Busy(_));
         // Any reason may quote the log of a process that rejected a secret setting.
         let secrets = &self.secrets;
         match status {
             WaitStatus::Met => Ok(None),
-            WaitStatus::Failed(why) => Err(self.not_met(state.begun, &secrets.redact(&why), None)),
+            WaitStatus::Failed(why) => {
+                Err(self.not_met(state.begun, &secrets.redact(&why), state.advice.take()))
+            }
+            WaitStatus::Advised(status, advice) => {
+                state.advice = Some(advice);
+                self.reason_of(*status, state)
+            }
             WaitStatus::Pending(why) | WaitStatus::Busy(why) => Ok(Some(secrets.redact(&why))),
             WaitStatus::Failing(why) => {
                 let why = secrets.redact(&why);

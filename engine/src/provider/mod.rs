@@ -27,6 +27,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::addr::InstanceAddr;
+use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::quorum::{ClusterId, Member, MemberChange, ObservedCluster, ObservedMember, Turn};
 use crate::value::Value;
@@ -308,6 +309,8 @@ pub enum WaitStatus {
     Failing(String),
     /// The condition will never be met, so waiting stops.
     Failed(String),
+    /// Another status, with the advice for the error if the wait ends with it.
+    Advised(Box<WaitStatus>, Help),
 }
 
 /// A resource type.

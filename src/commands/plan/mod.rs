@@ -54,7 +54,8 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         return offline_plan::run(context, args, &options, &reporter);
     }
     let session = Session::open_for(context, &args.work.variables, options.goal)?;
-    let (runtime, _interrupts) = runtime(Some(context.locks.clone()), session.hosts.clone())?;
+    let (runtime, _interrupts) =
+        runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
     let locked = session.open_state(context, "plan", Access::Read, args.work.lock_timeout())?;
     let made = runtime.block_on(async {
         let events = reporter.events();

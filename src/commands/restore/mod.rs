@@ -136,7 +136,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let cluster =
         &ClusterToRestore::find(inputs, config_graph, state.state(), args.target.as_slice())?;
     let keys = new_keys::Keys::of(state.state());
-    let (runtime, interrupts) = runtime(state.lease(), session.hosts.clone())?;
+    let (runtime, interrupts) = runtime(context.held_lock(state.lease()), session.hosts.clone())?;
     let work = &Work { session, command: Command::Apply, reporter, interrupts: &interrupts };
     let fetch = |given| runtime.block_on(fetch(context, session, state.state(), cluster, given));
     let fetched = args.snapshot.as_ref().map(fetch).transpose();
@@ -325,8 +325,8 @@ impl Operator for Terminal<'_> {
         page.gap()?;
         let name = &self.cluster.name;
         page.advise(help!(
-"Restore complete! {name} serves as cluster {cluster_id}. Any other members join it now. If that is \
-             interrupted, run `{}`.",
+            "Restore complete! {name} serves as cluster {cluster_id}. Any other members join it \
+             now. If that is interrupted, run `{}`.",
             Quorate::Apply
         ))?;
         page.gap()?;

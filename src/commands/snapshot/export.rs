@@ -82,7 +82,7 @@ fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Res
     let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
-    let decoded = with_hosts(locked.lease(), async |hosts, interrupts| {
+    let decoded = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let sandbox = Sandbox::plan(hosts, locked.state(), &registry(), &*identity, stored).await?;
         decode(context, hosts, interrupts, &mut locked, sandbox).await
     });

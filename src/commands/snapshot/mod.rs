@@ -277,7 +277,7 @@ fn verify(
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
     let begun = now();
-    let result = with_hosts(locked.lease(), async |hosts, interrupts| {
+    let result = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let state = locked.state();
         let clusters = recorded_clusters(state);
         let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());

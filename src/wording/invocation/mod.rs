@@ -29,7 +29,7 @@ const KEPT_TO_RESUME: &str = "exclude-survivor";
 const WIDER: &str = "\nA command without your -target or -exclude can change more. Read its plan.";
 
 /// The options of this run that an advised command may need. The default has none.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Invocation {
     /// The directory of `-C`.
     directory: Option<String>,
@@ -85,7 +85,7 @@ impl Invocation {
         }
     }
 
-    /// Sets the options that repeat or resume the run, where they are not those of the command line.
+    /// Sets the options that repeat or resume the run, in place of those on the command line.
     pub(crate) fn resume_with(&mut self, plan: PlanOptions) {
         self.plan = plan;
     }

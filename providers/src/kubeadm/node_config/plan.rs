@@ -277,11 +277,12 @@ impl Case<'_> {
         let expiry = running.expire_at.and_then(|time| self.describe_expiry(time));
         notes.push(format!("renew kubeadm's certificates on {name}{}", expiry.unwrap_or_default()));
         // `status` cannot see the copies, and reports only the renewed certificates from now on.
-        let copies = help!(
-            "your copies of the kubeconfig are not renewed. Save a new one afterward with `{}`",
-            Quorate::KubernetesKubeconfig.with("FILE")
+        let copies = Diagnostic::warning(
+            "Kubeconfig copies are not renewed",
+            "Your copies of the kubeconfig keep their old certificate.",
         );
-        notes.push(copies.plain());
+        let save = Quorate::KubernetesKubeconfig.with("FILE");
+        planned.warnings.push(copies.help(help!("Save a new one afterward with `{}`.", save)));
         Ok(())
     }
 

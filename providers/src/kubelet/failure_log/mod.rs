@@ -57,22 +57,18 @@ pub(crate) fn explained(awaited: WaitStatus, step: &Step, replies: &[Reply]) -> 
     else {
         return WaitStatus::Pending(why);
     };
-    let advice = match corruption_advice(&message.text, None) {
-        Some(advice @ Advice::DamagedData) => help!(
-            ". {}, with the `-replace` command that `{}` prints",
-            advice.help(),
-            Quorate::Status
-        )
-        .plain(),
-        Some(advice) => help!(". {}", advice.help()).plain(),
-        None => String::new(),
-    };
-    let why = format!("{why}; {} on {host} logged: {}{advice}", message.source, message.text);
-    match message.severity {
+    let why = format!("{why}; {} on {host} logged: {}", message.source, message.text);
+    let status = match message.severity {
         Severity::Fatal if times > 1 => WaitStatus::Failed(why),
         Severity::Fatal | Severity::CannotBind | Severity::Timeout => WaitStatus::Failing(why),
         Severity::Error | Severity::Warning => WaitStatus::Pending(why),
+    };
+    let Some(advice) = corruption_advice(&message.text, None) else { return status };
+    let mut help = advice.help();
+    if advice == Advice::DamagedData {
+        help += help!(", with the `-replace` command that `{}` prints.", Quorate::Status);
     }
+    WaitStatus::Advised(Box::new(status), help)
 }
 
 /// Returns the last fatal message in a log reply, which says why a process exited or failed to
@@ -364,6 +360,11 @@ mod tests {
         let line = r#"{"level":"fatal","msg":"invalid downgrade; server version is lower than determined cluster version","current-server-version":"3.5.36","determined-cluster-version":"3.6"}"#;
         let log = Reply::Log { unit: Vec::new(), pod: vec![line.to_owned()] };
         assert_eq!(last_fatal_message(&query(None), &log).unwrap().1, Some(Advice::DamagedData));
+        let WaitStatus::Advised(status, help) = explain(&[], &[line, line]) else {
+            panic!("the wait has no advice")
+        };
+        assert!(matches!(*status, WaitStatus::Failed(_)));
+        assert!(help.commands().any(|command| command.subcommand == Quorate::Status));
     }
 
     /// etcd 3.5.36 and 3.6.17 exited after these lines.
