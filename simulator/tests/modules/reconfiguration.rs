@@ -464,7 +464,7 @@ async fn certificates_are_renewed_when_due_and_after_they_have_expired() {
         let verb = if days > 365 { "expired" } else { "expires" };
         let note = format!("renew kubeadm's certificates on cp1 (the first {verb} on 2027-01-01)");
         assert_contains(&planned.notes.join("\n"), &note);
-        assert_contains(&planned.warnings, "quorate kubernetes kubeconfig FILE");
+        assert_contains(&crate::text(&planned.diagnostics), "quorate kubernetes kubeconfig FILE");
         let components = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"];
         assert_eq!([1, 2].map(|host| cluster.restarted(host)), [components; 2]);
         assert_eq!(cluster.simulation.started(), started);
