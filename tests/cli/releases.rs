@@ -493,7 +493,8 @@ fn init_locks_nothing_from_a_bad_or_untrusted_mirror() {
 #[test]
 fn init_does_not_guess_a_mirror_that_is_a_variable() {
     let mirror = Mirror::start();
-    let workspace = workspace("${var.mirror}");
+    let workspace = workspace(&mirror.url);
+    edit(&workspace, "main.hcl", &mirror.url, "${var.mirror}");
     fs::write(path(&workspace, "more.hcl"), "variable \"mirror\" { type = string }").unwrap();
     succeeds(&workspace, "quorate init");
     assert!(!path(&workspace, "quorate.lock").exists());
