@@ -205,7 +205,7 @@ async fn restore_rebuilds_everything_at_new_addresses_unless_a_key_is_missing() 
     simulation.kill("infra0");
     let moved = hcl(&ALL[3..4], "") + &module(&[("cp0", 4)]);
     for (file, is_kept) in [("encrypted.db", false), ("150-keys.db", true)] {
-        let path = format!("src/etcd/backup/snapshot_file/testdata/{file}").into();
+        let path = format!("../operations/src/backup/snapshot_file/testdata/{file}").into();
         let snapshot = Some(Snapshot { path, ..bench.snapshot(1) });
         let powered_off = ["infra0".to_owned()].into();
         let request =

@@ -508,7 +508,7 @@ async fn rebuilt(config: &Config, off: &[&str]) -> Site {
     }
     off.iter().for_each(|name| site.power_off(&config.machine(name)));
 
-    let path = "src/etcd/backup/snapshot_file/testdata/150-keys.db".into();
+    let path = "../operations/src/backup/snapshot_file/testdata/150-keys.db".into();
     let snapshot = Some(Snapshot { path, ..site.bench.snapshot(1) });
     let is_off = |name: &&str| config.site != old.site || off.contains(name);
     let powered_off = old.of_role("e").filter(is_off).map(str::to_owned).collect();
