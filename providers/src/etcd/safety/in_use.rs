@@ -63,6 +63,10 @@ fn certificate_left_behind(model: &Model<'_>, member: &Affected<'_>) -> Option<D
 }
 
 fn lost_dependency(model: &Model<'_>, process: &Affected<'_>) -> Option<Diagnostic> {
+    // This comes first, because it is also why the other half would be removed too early.
+    if let Some(refusal) = split_key_pair(model, process) {
+        return Some(refusal);
+    }
     process.effects.iter().find_map(|(job, effect)| match effect {
         Effect::RemoveFile(path) => lost_file(model, process, *job, path),
         // The running process would pass every check, but could not start again.
@@ -70,6 +74,26 @@ fn lost_dependency(model: &Model<'_>, process: &Affected<'_>) -> Option<Diagnost
         Effect::RemoveKubelet(kubelet) => lost_kubelet(model, process, kubelet),
         _ => None,
     })
+}
+
+/// A certificate that moves gets a new key, so the file that keeps its path would be removed.
+fn split_key_pair(model: &Model<'_>, process: &Affected<'_>) -> Option<Diagnostic> {
+    let planned = process.planned.as_ref()?;
+    if process.current.as_ref()?.host != planned.host {
+        return None;
+    }
+    for (_, effect) in &process.effects {
+        let Effect::RemoveFile(path) = effect else { continue };
+        let path: &str = path;
+        if !planned.files.contains(path) {
+            continue;
+        }
+        let mut objects = model.on(&planned.host).iter();
+        if objects.any(|object| moves_half_of_key_pair(object, &planned.host, path)) {
+            return Some(refusals::half_of_key_pair_moves(&planned.host, path));
+        }
+    }
+    None
 }
 
 /// A file may be removed only if the process no longer needs it, and only once a member that reads
@@ -83,10 +107,6 @@ fn lost_file(
     let current = process.current.as_ref()?;
     let reads_file = |setup: &Setup<'_>| setup.host == current.host && setup.files.contains(path);
     if process.planned.as_ref().is_some_and(reads_file) {
-        let mut objects = model.on(&current.host).iter();
-        if objects.any(|object| moves_half_of_key_pair(object, &current.host, path)) {
-            return Some(refusals::half_of_key_pair_moves(&current.host, path));
-        }
         return Some(refusals::file_in_use(process, &current.host, path));
     }
     let is_running_member = process.is_member() && process.is_running == Some(true);
