@@ -349,10 +349,13 @@ impl UnreachableHost {
         if let Some(data_source) = self.objects.iter().find(|addr| addr.block.mode == Mode::Data) {
             let is_targeted = matches!(options.extent, Extent::Only(_));
             let how = if is_targeted { "replace -target with" } else { "add" };
-            let exclude = format!(
+            let mut exclude = format!(
                 "To plan and apply without contacting this host, {how}: -exclude={}",
                 shell_quoted(data_source)
             );
+            if is_targeted {
+                exclude += "\nThat can change more than your -target. Read its plan.";
+            }
             diagnostic.help = Some(match diagnostic.help.take() {
                 Some(help) => help + "\n" + exclude,
                 None => exclude.into(),

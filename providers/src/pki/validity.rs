@@ -74,8 +74,7 @@ pub(super) fn check_window(object: &Value) -> Result<(), Refusal> {
          it would be renewed on every apply."
     );
     let diagnostic = Diagnostic::error("Invalid renewal window", detail);
-    let help =
-        "Set it below `validity_hours`, or omit it to renew when 30 % of the lifetime is left.";
+    let help = "Set it below that lifetime, or omit it to renew when 30 % of the lifetime is left.";
     Err(Refusal::of("renew_before_hours", diagnostic.help(help)))
 }
 
