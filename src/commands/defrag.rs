@@ -10,7 +10,7 @@ use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_transport::Hosts;
 
-use super::status::member_hosts;
+use super::status::real_member_hosts;
 use crate::args::LockArgs;
 use crate::backend::audit;
 use crate::keys::identity::now;
@@ -42,7 +42,7 @@ pub struct DefragArgs {
 /// Defragments the clusters in the state, after showing the steps for approval.
 pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "defrag", args.lock.lock_timeout)?;
-    let vantages = member_hosts(locked.state())?;
+    let vantages = real_member_hosts(locked.state())?;
     let outcome = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let steps = plan(context, hosts, &vantages, args.threshold).await?;
         if steps.is_empty() {

@@ -197,6 +197,16 @@ pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
     Ok(hosts)
 }
 
+/// Like [`member_hosts`], for a command that needs etcd itself, which no directory host runs.
+pub fn real_member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
+    let mut hosts = member_hosts(state)?;
+    hosts.retain(|host| !host.is_on_directory_host);
+    if hosts.is_empty() {
+        return Err(Diagnostic::error("No cluster is running", FILES_ONLY).into());
+    }
+    Ok(hosts)
+}
+
 /// Builds a host from an SSH destination, `[USER@]ADDRESS`.
 pub fn ssh_host(name: &str) -> Host {
     let (user, address) = match name.rsplit_once('@') {

@@ -105,3 +105,12 @@ fn no_library_spells_out_a_command() {
     }
     assert!(found.is_empty(), "write these with `help!` and `Quorate`: {found:#?}");
 }
+
+#[test]
+fn maintenance_of_directory_hosts_advises_no_repair() {
+    let workspace = super::unreachable_hosts::applied(super::hardening::CLUSTER);
+    for command in ["restart", "reboot", "defrag"] {
+        let why = refused(&workspace, &format!("quorate {command} -auto-approve"), 1);
+        assert!(why.contains("These hosts are local directories"), "{why}");
+    }
+}
