@@ -108,7 +108,7 @@ fn no_library_spells_out_a_command() {
 
 #[test]
 fn maintenance_of_directory_hosts_advises_no_repair() {
-    let workspace = super::unreachable_hosts::applied(super::hardening::CLUSTER);
+    let workspace = applied(SYSTEMD);
     for command in ["restart", "reboot", "defrag"] {
         let why = refused(&workspace, &format!("quorate {command} -auto-approve"), 1);
         assert!(why.contains("These hosts are local directories"), "{why}");

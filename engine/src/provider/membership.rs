@@ -33,8 +33,8 @@ pub trait Membership: Send + Sync {
     ) -> (ProbeResult, Vec<Diagnostic>);
 
     /// Returns the probe result of a member whose cluster is healthy and as the state records it.
-    /// `cluster` has all its member objects. An [offline plan](crate::prepare::offline) uses it in place of
-    /// a probe. By default, no member is assumed to respond.
+    /// `cluster` has all its member objects. An [offline plan](crate::prepare::offline) uses it in
+    /// place of a probe. By default, no member is assumed to respond.
     fn expected_probe(&self, member: &ObservedMember, _cluster: &ObservedCluster) -> ProbeResult {
         if member.existing.is_some() { ProbeResult::Down(None) } else { ProbeResult::NoData }
     }

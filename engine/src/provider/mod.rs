@@ -353,8 +353,8 @@ pub trait Resource: Send + Sync {
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen;
 
     /// Returns what [`Resource::seen`] would find of a stored object, if its hosts were healthy and
-    /// as the last apply left them. An [offline plan](crate::prepare::offline) uses it in place of a
-    /// refresh.
+    /// as the last apply left them. An [offline plan](crate::prepare::offline) uses it in place of
+    /// a refresh.
     ///
     /// A type needs this only for volatile attributes that it plans from. The state has those as
     /// they were before the last change, or not at all.

@@ -1,7 +1,7 @@
 //! The command `quorate plan -offline`.
 //!
-//! The configuration may be hostile, so this opens no [`Session`](crate::run::session::Session): it has
-//! no connections, no lock and no store of releases, and never loads the age identity.
+//! The configuration may be hostile, so this opens no [`Session`](crate::run::session::Session): it
+//! has no connections, no lock and no store of releases, and never loads the age identity.
 
 use std::path::Path;
 use std::sync::Arc;
