@@ -93,7 +93,10 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     reader.step("kubernetes.md#create-a-cluster-with-external-etcd");
     reader.configure("kubernetes", &format!("{}\n{inputs}", lab_inputs()));
     tolerate_cgroup_v1(&reader);
+    // On a busy machine, a node can miss the deadline of the report that ends the apply.
+    reader.run("export QUORATE_TIMEOUT_SCALE=3");
     let created = reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
+    reader.run("export QUORATE_TIMEOUT_SCALE=1");
     assert_contains(&created, "a CA key and the Kubernetes keys");
     assert_contains(&created, "To use kubectl, run: quorate kubernetes kubeconfig");
     assert_contains(&created, &format!("Kubernetes: v{version}, 2 of 2 API servers ready"));

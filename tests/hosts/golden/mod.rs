@@ -16,7 +16,7 @@ const STAND_INS: [(&str, &str); 14] = [
     (r"(?m)^.*: Still .*\n", ""),
     (r"\d+ objects are skipped", "(number) objects are skipped"),
     (r"Cluster [0-9a-f]+:", "Cluster (id):"),
-    (r"after \d+s", "after (time)"),
+    (r"after (\d+m)?\d+s", "after (time)"),
     (r"(?m) Took .*s\.$", ""),
     (r"\b[0-9a-f]{64}\b", "(sha256)"),
     (r"sha256 [0-9a-f]{12}…", "sha256 (sha256)"),
