@@ -89,7 +89,7 @@ pub(crate) fn invalid(attr: &'static str, detail: String) -> Refusal {
     Refusal::of(attr, Diagnostic::error("Invalid value", detail))
 }
 
-/// Like [`invalid`], with an error chain as the detail.
+/// Like `invalid`, with an error chain as the detail.
 pub fn unusable(attr: &'static str, error: &dyn Error) -> Refusal {
     invalid(attr, format!("{}.", chain(error)))
 }

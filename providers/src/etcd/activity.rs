@@ -44,7 +44,7 @@ pub(super) fn asks(
     queries.map(|query| Ask { host: host.clone(), query }).collect()
 }
 
-/// Returns what a member is working on, according to the replies to [`asks`].
+/// Returns what a member is working on, according to the replies to `asks`.
 pub fn of(replies: &[Reply]) -> Option<Activity> {
     let [Reply::Usage(usage), metrics, peers @ ..] = replies else { return None };
     let peers: Vec<Status> =

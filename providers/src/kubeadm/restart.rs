@@ -101,7 +101,7 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
     node::runs(process) && serves(readiness)
 }
 
-/// Evaluates one of the waits in [`steps`].
+/// Evaluates one of the waits in `steps`.
 pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
     match replies {

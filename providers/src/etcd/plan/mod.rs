@@ -1,4 +1,4 @@
-//! Plans one member. [`decision_table`] selects the case, and this module generates its steps.
+//! Plans one member. `decision_table` selects the case, and this module generates its steps.
 //!
 //! Initial members are not waited for individually, since none is healthy until a quorum runs;
 //! `etcd_cluster` waits for all of them. Membership changes are in [`membership`], and

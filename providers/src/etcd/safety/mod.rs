@@ -1,6 +1,6 @@
 //! Verifies a finished plan against the invariants of a running cluster.
 //!
-//! [`Model::of`] reduces a plan to the processes of one cluster and the [`effect::Effect`]s on
+//! `Model::of` reduces a plan to the processes of one cluster and the `effect::Effect`s on
 //! them. Each invariant requires only that the plan leaves the cluster no worse than before, so
 //! that a degraded cluster can be repaired. The versions of a running cluster are checked while a
 //! member is planned (`plan/upgrade.rs`), because they also decide the member's steps.
