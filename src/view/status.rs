@@ -27,7 +27,7 @@ const WIDTH: usize = 100;
 pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> io::Result<()> {
     let title = match &cluster.id {
         Some(id) => &format!("Cluster {id}, seen from {}:", cluster.seen_from),
-        None => "These members do not respond. The details come from their hosts and the state:",
+        None => "These members do not respond. This is what is known about them:",
     };
     page.line(page.paint(Tone::Bold, clean(title)))?;
     page.gap()?;
@@ -291,7 +291,7 @@ mod tests {
         assert_eq!(
             String::from_utf8(out).unwrap(),
             "\
-These members do not respond. The details come from their hosts and the state:
+These members do not respond. This is what is known about them:
 
   NAME  HEALTH     CERT EXPIRES
   a     unhealthy  expired 3 days ago
