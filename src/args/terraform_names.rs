@@ -1,22 +1,32 @@
 //! Detects Terraform-only files, variables and settings, and suggests Quorate's equivalents.
 
+use std::path::Path;
+
 use quorate_engine::addr::ModulePath;
-use quorate_engine::config::Config;
+use quorate_engine::config::{Config, VarSource};
 use quorate_engine::diag::Diagnostic;
 use quorate_providers::backend::Kind;
 
 use crate::process::environment::Environment;
 
-/// Warns about Terraform files in the working directory.
-pub fn files() -> Option<Diagnostic> {
+/// Warns about Terraform files in the working directory, except those that `-var-file` names.
+pub fn files(variables: &[VarSource]) -> Option<Diagnostic> {
     let files = std::fs::read_dir(".").ok()?;
     let names = files.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
     let mut found: Vec<String> =
         names.filter(|name| name.ends_with(".tf") || name.ends_with(".tfvars")).collect();
+    found.retain(|name| !is_var_file(name, variables));
     found.sort();
     let help = "Quorate reads the configuration from *.hcl, and variable values from \
                 quorate.vars.hcl and *.auto.vars.hcl.";
     warning(&found, help)
+}
+
+fn is_var_file(name: &str, variables: &[VarSource]) -> bool {
+    variables.iter().any(|source| match source {
+        VarSource::File(path) => Path::new(path).ends_with(name),
+        VarSource::Assignment(_) => false,
+    })
 }
 
 /// Warns about `TF_VAR_` environment variables that match an input variable.
@@ -78,4 +88,16 @@ fn warning(found: &[String], help: &str) -> Option<Diagnostic> {
     }
     let detail = format!("Only Terraform reads {}.", found.join(", "));
     Some(Diagnostic::warning("Ignored by Quorate", detail).help(help))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_that_is_given_as_var_file_is_not_called_ignored() {
+        let given = [VarSource::File("./prod.tfvars".into())];
+        assert!(is_var_file("prod.tfvars", &given));
+        assert!(!is_var_file("d.tfvars", &given));
+    }
 }

@@ -104,7 +104,7 @@ impl Context {
 
     /// Reads the configuration of the working directory.
     pub fn config(&mut self) -> Result<Config, Stop> {
-        self.diagnostics.extend_with(terraform_names::files());
+        self.diagnostics.extend_with(terraform_names::files(self.ui.invocation.variables()));
         let files = self.environment.files();
         let config =
             load(".", &files, &builtin_modules(), &mut self.sources, &mut self.diagnostics)?;

@@ -31,7 +31,7 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
         configuration::write(context, &args.members, &args.etcd, &args.kubernetes)?;
     }
     let config = if is_empty() {
-        context.diagnostics.extend_with(terraform_names::files());
+        context.diagnostics.extend_with(terraform_names::files(&[]));
         None
     } else {
         Some(context.config()?)

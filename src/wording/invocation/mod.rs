@@ -85,6 +85,11 @@ impl Invocation {
         }
     }
 
+    /// Returns the `-var` and `-var-file` options.
+    pub(crate) fn variables(&self) -> &[VarSource] {
+        &self.variables
+    }
+
     /// Sets the options that repeat or resume the run, in place of those on the command line.
     pub(crate) fn resume_with(&mut self, plan: PlanOptions) {
         self.plan = plan;
