@@ -2,18 +2,24 @@
 //! copy: that of a new CA, or those of a Kubernetes control plane.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::advice::{Help, Quorate, Scope, help};
+use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::state::{LockedState, State};
 use quorate_providers::kubeadm;
+use quorate_providers::pki::RenewalWindow;
 use serde_json::Value as Json;
+use time::Duration;
 
 use super::session::Session;
 use crate::process::context::{Context, Stop};
 
 /// The resource type of a CA.
 const CA: &str = "pki_ca";
+
+const THREE_MONTHS: Duration = Duration::days(92);
 
 /// The keys in a state.
 #[derive(Default)]
@@ -73,10 +79,7 @@ pub fn print_next_steps(
     page.line(format!("  {}", locked.location()))?;
     page.line(format!("  {}", session.identity.location.describe()))?;
     if !keys.cas.is_subset(&before.cas) {
-        page.advise(help!(
-            "To renew the certificates, run \"{}\" at least every three months.",
-            Quorate::Apply.scope(Scope::AsWritten)
-        ))?;
+        page.advise(renewal_advice(&locked.state().certificates))?;
     }
     if keys.control_planes.keys().any(|addr| !before.control_planes.contains_key(addr)) {
         page.line(page.advice(help!(
@@ -87,9 +90,40 @@ pub fn print_next_steps(
     Ok(())
 }
 
+/// Says how often to apply. Three months fit only into the renewal window of about a year.
+fn renewal_advice<'a>(certificates: impl IntoIterator<Item = &'a IssuedCertificate>) -> Help {
+    let apply = Quorate::Apply.scope(Scope::AsWritten);
+    let renewed = certificates.into_iter().filter(|certificate| !certificate.is_client);
+    let is_short = |validity: RangeInclusive<i64>| {
+        let lifetime = Duration::seconds(validity.end() - validity.start());
+        !RenewalWindow::of_lifetime(lifetime).is_due(THREE_MONTHS)
+    };
+    if renewed.filter_map(IssuedCertificate::validity).any(is_short) {
+        return help!("To renew the certificates, run \"{}\" four times per lifetime.", apply);
+    }
+    help!("To renew the certificates, run \"{}\" at least every three months.", apply)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::wording::invocation::Invocation;
+
+    #[test]
+    fn advised_interval_fits_the_shortest_certificate() {
+        for (not_after, interval) in [
+            ("2028-01-01T00:00:00Z", "every three months"),
+            ("2027-01-31T00:00:00Z", "four times per lifetime"),
+        ] {
+            let certificate = IssuedCertificate {
+                not_before: "2027-01-01T00:00:00Z".into(),
+                not_after: not_after.into(),
+                ..IssuedCertificate::default()
+            };
+            let advice = Invocation::default().text(renewal_advice([&certificate]));
+            assert!(advice.contains(interval), "{advice}");
+        }
+    }
 
     #[test]
     fn reminder_follows_only_new_kubernetes_keys() {
