@@ -133,7 +133,7 @@ fn apply_saved(
     }
     let session = &replay.session;
     locked.run.iter_mut().for_each(|run| run.plan = Some(replay.sha256.clone()));
-    let planning = replay.make(context, locked.state())?;
+    let planning = replay.make(context, &locked)?;
     session.releases.fetch_planned(&planning.plan, replay.observed())?;
     reporter.report_reviewed(context, &planning.plan);
     // The plan's warnings were already shown when it was created.
@@ -210,9 +210,9 @@ impl Work<'_> {
         let Work { session, command, reporter, .. } = *self;
         let events = reporter.events();
         let planning = session.plan(locked.state(), options, &*events, &mut context.diagnostics);
-        let result = runtime.block_on(reporter.during(0, planning))?;
+        let mut result = runtime.block_on(reporter.during(0, planning))?;
+        session.review_state_access(&mut result.planning.plan, locked, &mut context.diagnostics)?;
         let plan = &result.planning.plan;
-        session.check_recipients(plan, locked, &mut context.diagnostics)?;
         reporter.report_plan(context, plan)?;
         if let Err(error) = session.try_secrets(plan) {
             context.ui.flush_last_page()?;

@@ -16,7 +16,7 @@ use quorate_engine::plan::saved::{
 use quorate_engine::plan::{OfflinePlan, Planning, make};
 use quorate_engine::provider::Env as _;
 use quorate_engine::scope::Goal;
-use quorate_engine::state::{QuorateVersion, State};
+use quorate_engine::state::{LockedState, QuorateVersion, State};
 use serde_json::json;
 
 use super::atomic_file;
@@ -260,16 +260,23 @@ impl Replay<'_> {
     }
 
     /// Recomputes the plan and verifies that it is identical to the reviewed one.
-    pub fn make(&self, context: &mut Context, state: &State) -> Result<Planning, Stop> {
+    pub fn make(&self, context: &mut Context, locked: &LockedState) -> Result<Planning, Stop> {
+        let state = locked.state();
         let Replay { path, plan, materials, session, .. } = self;
         refuse_stale(path, plan, state)?;
         let diagnostics = &mut context.diagnostics;
         let SavedInputs { observed, options, .. } = materials;
-        let planning =
+        let mut planning =
             make(&session.inputs, &session.config_graph, state, observed, options, diagnostics)?;
         let reviewed = plan.recipients().map_err(|reason| unusable(path, &reason))?;
         if reviewed != planning.plan.recipients {
             return Err(stale(path, "its recipients have changed").into());
+        }
+        session.review_state_access(&mut planning.plan, locked, diagnostics)?;
+        // The key file is not in the plan, so it could have another key than the reviewed one.
+        let reviewed = plan.state_access().map_err(|reason| unusable(path, &reason))?;
+        if reviewed != planning.plan.state_access {
+            return Err(stale(path, "its signing keys or recipients have changed").into());
         }
         plan.verify(&planning.plan, materials).map_err(|what| {
             let detail = format!(

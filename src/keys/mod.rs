@@ -1,5 +1,7 @@
 //! The keys that protect the state: the user's identity, the recipients and the signing key.
 
+mod former_recipients;
 pub mod identity;
 pub mod recipients;
 pub mod signing;
+pub mod state_access;

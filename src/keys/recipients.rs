@@ -9,6 +9,7 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::Plan;
 use quorate_engine::state::{LockedState, RecipientChange, Resealed, Signing, State, reseal};
 
+use super::former_recipients;
 use super::identity::Keyring;
 use super::signing::{self, KeyFile, SealedKey};
 use crate::backend::store_errors::state_failed;
@@ -70,8 +71,9 @@ impl PendingChange {
     }
 }
 
-/// Refuses a plan that removes a recipient who would keep the signing key, and warns if the plan
-/// leaves a change of recipients out. `key_file` starts at the state's key, if that is signed.
+/// Refuses a plan that removes a recipient who would keep the signing key or the backups. Warns if
+/// the plan leaves a change of recipients out, or a second key trusted. `key_file` starts at the
+/// state's key, if that is signed.
 pub fn check(
     plan: &Plan,
     state: &State,
@@ -82,8 +84,14 @@ pub fn check(
     if let Some(file) = &key_file {
         file.check_not_replayed(state, &settings.recipients())?;
         file.check_first_recipients(state, &settings.recipients())?;
+        // A removal needs both keys, and warns once it is applied.
+        if !plan.removes_recipient() {
+            diagnostics.extend_with(file.second_key_warning());
+        }
     }
-    if !plan.options.changes_recipients() {
+    if plan.options.changes_recipients() {
+        former_recipients::check(plan, state, &settings.recipients())?;
+    } else {
         diagnostics.extend_with(drift_warning(state, settings));
     }
     let Some(change) = &plan.recipients else { return Ok(()) };
@@ -120,7 +128,8 @@ fn key_after(
 fn not_a_recipient() -> Diagnostic {
     let detail = "The plan re-encrypts the state for the recipients in the \"seal\" block, and \
                   your identity is not one of them. Nothing was changed.";
-    let help = "Add your recipient to the block, or have one of its recipients apply the change.";
+    let help = "Add your recipient to the block, or have one of its recipients apply the change. \
+                To replace an identity, add the new one and apply, and then remove the old one.";
     Diagnostic::error("You would lose access to the state", detail).help(help)
 }
 

@@ -69,6 +69,9 @@ pub struct KeyFile {
     /// The recipients that `init` encrypted the key for. Until the first apply, no state has them.
     #[serde(default, skip_serializing_if = "Recipients::is_empty")]
     pub first_recipients: Recipients,
+    /// The public key that [`KeyFile::starting_at`] has dropped. The file on disk still trusts it.
+    #[serde(skip)]
+    superseded: Option<String>,
 }
 
 impl SealedKey {
@@ -109,6 +112,11 @@ impl SealedKey {
         Err(Diagnostic { detail, ..*error })
     }
 
+    /// Returns the public half, in Base64.
+    pub fn public_key(&self) -> &str {
+        &self.public_key
+    }
+
     /// Returns the key that has this seed, if that is this key.
     fn signing(&self, seed: &[u8]) -> Option<Signing> {
         Signing::from_seed(seed).filter(|key| key.public_key().as_ref() == Some(&self.public_key))
@@ -121,7 +129,7 @@ impl SealedKey {
 
 impl From<SealedKey> for KeyFile {
     fn from(current: SealedKey) -> KeyFile {
-        KeyFile { current, next: None, first_recipients: Recipients::new() }
+        KeyFile { current, next: None, first_recipients: Recipients::new(), superseded: None }
     }
 }
 
@@ -152,7 +160,8 @@ impl KeyFile {
         let Some(file) = pinned(backend)? else { return Ok(None) };
         let Some(next) = &file.next else { return Ok(Some(file)) };
         if has_switched(backend, next)? {
-            return Ok(Some(next.key.clone().into()));
+            let in_use = next.key.public_key.clone();
+            return Ok(Some(file.starting_at(&in_use)));
         }
         Ok(Some(file))
     }
@@ -160,9 +169,22 @@ impl KeyFile {
     /// Drops the older key if the state has switched from it. `in_use` is the state's public key.
     pub fn starting_at(self, in_use: &str) -> KeyFile {
         match self.next {
-            Some(next) if next.key.public_key == in_use => next.key.into(),
+            Some(next) if next.key.public_key == in_use => {
+                KeyFile { superseded: Some(self.current.public_key), ..KeyFile::from(next.key) }
+            }
             _ => self,
         }
+    }
+
+    /// Returns the public key that is trusted beside the state's, at which the file must start.
+    pub fn second_key(&self) -> Option<&str> {
+        self.superseded.as_deref().or(self.next.as_ref().map(|next| next.key.public_key()))
+    }
+
+    /// Warns of a [second key](KeyFile::second_key), with which a removed recipient may sign.
+    pub fn second_key_warning(&self) -> Option<Diagnostic> {
+        self.second_key()?;
+        Some(old_key_is_accepted(self.superseded.is_some()))
     }
 
     /// Returns the next key, unless someone who is no longer `configured` can decrypt it too.
@@ -202,8 +224,10 @@ impl KeyFile {
         state: &State,
         configured: &Recipients,
     ) -> Result<(), Diagnostic> {
-        let is_unused = state.objects.is_empty() && state.used_recipients().next().is_none();
-        if !is_unused || self.first_recipients.is_empty() || self.first_recipients == *configured {
+        if !state.is_unused() {
+            return Ok(());
+        }
+        if self.first_recipients.is_empty() || self.first_recipients == *configured {
             return Ok(());
         }
         let detail = format!(
@@ -266,6 +290,7 @@ pub fn verifier(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
 ///
 /// # Errors
 /// Fails if the backend cannot be read, because it is then unknown whether the state needs a key.
+/// Also fails if the user is not a recipient.
 pub fn create(
     context: &mut Context,
     backend: &dyn Backend,
@@ -279,8 +304,20 @@ pub fn create(
     }
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
+    if !identity.is_recipient()? {
+        return Err(created_by_outsider().into());
+    }
     let (key, _) = SealedKey::generate(&*identity, |seed| identity.seal(seed))?;
     KeyFile { first_recipients: settings.recipients(), ..KeyFile::from(key) }.save(context)
+}
+
+/// Refuses to create a key for others. Its creator could keep it, and no plan could remove them.
+pub fn created_by_outsider() -> Diagnostic {
+    let detail = "Your identity is not one of the recipients in the \"seal\" block, so the new \
+                  signing key must not be created on your machine. The state was not changed.";
+    let help =
+        "Ask one of those recipients to run this command, or add your recipient to the block.";
+    Diagnostic::error("Not a recipient", detail).help(help)
 }
 
 /// Returns the key for reading a state that is about to get a new key. First pins the key of an
@@ -356,8 +393,7 @@ fn has_switched(backend: &dyn Backend, next: &NextKey) -> Result<bool, StoreErro
 
 /// Warns while the key file has two keys, because a removed recipient can sign with the older one.
 pub fn old_key_warning(backend: &dyn Backend) -> Result<Option<Diagnostic>, Stop> {
-    let Some(KeyFile { next: Some(next), .. }) = pinned(backend)? else { return Ok(None) };
-    Ok(Some(old_key_is_accepted(has_switched(backend, &next)?)))
+    Ok(KeyFile::of_backend(backend)?.and_then(|file| file.second_key_warning()))
 }
 
 /// Returns the warning about a key file that has two keys.

@@ -39,8 +39,8 @@ use crate::args::{VariableArgs, WorkArgs};
 use crate::backend::{self, WORKING_DIR, audit, versions};
 use crate::files::releases;
 use crate::keys::identity::LocalIdentity;
-use crate::keys::recipients;
 use crate::keys::signing::{self, KeyFile};
+use crate::keys::{recipients, state_access};
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
 use crate::process::interrupt::{HeldLock, Interrupts, runtime};
@@ -380,15 +380,16 @@ impl Session {
         }
     }
 
-    /// Checks a plan's change of recipients. See [`recipients::check`].
-    pub fn check_recipients(
+    /// Sets [`Plan::state_access`], and runs [`recipients::check`].
+    pub fn review_state_access(
         &self,
-        plan: &Plan,
+        plan: &mut Plan,
         locked: &LockedState,
         diagnostics: &mut Diagnostics,
     ) -> Result<(), Stop> {
         let settings = &self.inputs.config.settings;
         let key_file = KeyFile::of_locked(locked)?;
+        plan.state_access = state_access::of(plan, locked.state(), settings, key_file.as_ref());
         Ok(recipients::check(plan, locked.state(), settings, key_file, diagnostics)?)
     }
 

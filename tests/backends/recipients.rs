@@ -8,6 +8,8 @@ use super::{IDENTITY, Machine, SIGNING_KEY};
 const APPLY: &str = "apply -auto-approve";
 const PREPARE: &str = "state reseal -prepare";
 const IS_CONVERGED: &str = "plan -detailed-exitcode";
+const NEW_KEY: &str = "The author of quorate.signing-key must be a remaining recipient";
+const SECOND_KEY: &str = "Holders of the second signing key can forge the state";
 
 /// A directory host, and both kinds of secret.
 const CA: &str = r#"
@@ -59,6 +61,21 @@ impl Person {
             self.machine.succeeds("state mv terraform_data.x[9] terraform_data.x[0]");
         }
         can_decrypt
+    }
+
+    /// Saves a plan that needs approval as `saved`. Returns its row `Access`, which the offline
+    /// plan must have too.
+    fn reviews(&self) -> String {
+        let [offline, real] = ["plan -offline -out=saved", "plan -out=saved"].map(|command| {
+            let printed = self.machine.succeeds(command);
+            assert!(!printed.contains("No changes"), "{printed}");
+            let json = self.machine.run("show -json saved").stdout;
+            let plan: serde_json::Value = serde_json::from_slice(&json).unwrap();
+            assert_eq!(plan["applyable"], true);
+            plan["summary"]["access"].to_string()
+        });
+        assert_eq!(offline, real);
+        real
     }
 
     fn key_file(&self) -> String {
@@ -119,16 +136,15 @@ fn removal_locks_out_only_the_removed_person() {
     ada.machine.succeeds("apply -auto-approve -renew-only");
     assert!(ada.has_access() && bob.has_access());
     ada.merges(&[&bob, &eve]);
-    assert!(bob.machine.succeeds("plan -offline").contains("Remove:"));
-    let plan = bob.machine.succeeds("plan -out=saved");
-    assert!(plan.contains("Remove:") && plan.contains(&eve.recipient), "{plan}");
-    assert!(plan.contains("keeps the CA key until you rotate the CA"), "{plan}");
+    let access = bob.reviews();
+    assert!(access.contains(&format!("{} can no longer decrypt", eve.recipient)), "{access}");
+    assert!(access.contains("key of pki_ca.ca until you rotate the CA"), "{access}");
     let applied = bob.machine.succeeds("apply saved");
     assert!(applied.contains("Old signing key is still accepted"), "{applied}");
     assert!(ada.has_access() && bob.has_access() && !eve.has_access());
-    ada.machine.succeeds(IS_CONVERGED);
 
     assert!(ada.machine.succeeds(PREPARE).contains("Dropped"));
+    ada.machine.succeeds(IS_CONVERGED);
     assert!(ada.has_access() && bob.has_access());
     gitlab.store(&before);
     assert!(ada.machine.fails("plan").contains("Cannot verify the state"));
@@ -228,4 +244,83 @@ fn successor_waits_for_the_apply_and_a_failed_step_does_not_prevent_it() {
     fs::create_dir_all(ada.machine.file("hosts/a/a")).unwrap();
     assert!(ada.machine.fails("apply saved").contains("Re-encrypted the state"));
     assert!(!bob.has_access() && eve.has_access());
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn only_a_recipient_creates_a_signing_key() {
+    let gitlab = Gitlab::start();
+    let [ada, eve] = [(); 2].map(|()| Person::new(&gitlab));
+    eve.lists(&[&ada]);
+    assert!(eve.machine.fails("init").contains("Not a recipient"));
+    assert!(!eve.machine.file(SIGNING_KEY).exists());
+
+    // Listing herself is no way around the review.
+    eve.lists(&[&ada, &eve]);
+    eve.machine.succeeds("init");
+    let access = eve.reviews();
+    assert!(access.contains(&eve.recipient) && access.contains(NEW_KEY), "{access}");
+    eve.machine.succeeds("apply saved");
+
+    eve.lists(&[&ada]);
+    assert!(eve.machine.fails("state reseal -auto-approve").contains("Not a recipient"));
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn next_key_is_reviewed_and_cannot_be_swapped_afterward() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, _] = team(&gitlab, 3);
+    for person in [&ada, &bob] {
+        person.lists(&[&ada, &bob]);
+        person.machine.succeeds(PREPARE);
+    }
+    assert!(ada.reviews().contains(NEW_KEY));
+    bob.merges(&[&ada]);
+    assert!(ada.machine.fails("apply saved").contains("signing keys or recipients have changed"));
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn plan_that_trusts_a_second_key_is_never_empty() {
+    let gitlab = Gitlab::start();
+    let [ada, bob, eve] = team(&gitlab, 3);
+    ada.lists(&[&ada, &bob]);
+    ada.machine.succeeds(PREPARE);
+    let both_keys = ada.key_file();
+    // A new key that comes without a removal.
+    fs::write(eve.machine.file(SIGNING_KEY), &both_keys).unwrap();
+    assert!(eve.reviews().contains(SECOND_KEY));
+
+    ada.machine.succeeds(APPLY);
+    ada.machine.succeeds(PREPARE);
+    ada.machine.succeeds(IS_CONVERGED);
+    // A revert of the commit that dropped the old key. It blocks no apply, and none hides it.
+    fs::write(ada.machine.file(SIGNING_KEY), &both_keys).unwrap();
+    for _ in 0..2 {
+        assert!(ada.reviews().contains(SECOND_KEY));
+        assert!(ada.machine.succeeds("apply saved").contains("Old signing key is still accepted"));
+    }
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn identity_of_a_pipeline_is_replaced_in_two_changes() {
+    let gitlab = Gitlab::start();
+    let [ada, old, new] = team(&gitlab, 2);
+    let merged = ada.key_file();
+    ada.lists(&[&ada, &new]);
+    ada.machine.succeeds(PREPARE);
+    ada.merges(&[&old]);
+    assert!(old.machine.fails(APPLY).contains("add the new one and apply"));
+    fs::write(ada.machine.file(SIGNING_KEY), merged).unwrap();
+
+    ada.lists(&[&ada, &old, &new]);
+    ada.merges(&[&old]);
+    old.machine.succeeds(APPLY);
+    ada.lists(&[&ada, &new]);
+    ada.machine.succeeds(PREPARE);
+    ada.merges(&[&old, &new]);
+    new.machine.succeeds(APPLY);
+    assert!(new.has_access() && !old.has_access());
 }

@@ -145,15 +145,15 @@ fn pushing_an_earlier_state_erases_no_record() {
 }
 
 /// Returns the recipient of the workspace's identity.
-fn own_recipient(workspace: &Workspace) -> String {
+pub fn own_recipient(workspace: &Workspace) -> String {
     let identity =
         fs::read_to_string(path(workspace, "../home/.config/quorate/identity.txt")).unwrap();
     identity.split_whitespace().find(|word| word.starts_with("age1")).unwrap().to_owned()
 }
 
-const OTHER: &str = "age1vsgldk2snl6hwcxqfwuaf6l4vyt87wzt89ntu73smc04ztm0nf0s0k37te";
+pub const OTHER: &str = "age1vsgldk2snl6hwcxqfwuaf6l4vyt87wzt89ntu73smc04ztm0nf0s0k37te";
 
-fn set_recipients(workspace: &Workspace, recipients: &[&str]) {
+pub fn set_recipients(workspace: &Workspace, recipients: &[&str]) {
     let seal = format!("quorate {{\nseal {{ recipients = {recipients:?} }}\n}}");
     fs::write(path(workspace, "seal.hcl"), seal).unwrap();
 }

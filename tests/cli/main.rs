@@ -12,6 +12,7 @@ mod client_access;
 mod client_certificates;
 mod compatibility;
 mod completion;
+mod departure;
 mod deposed;
 mod destruction;
 mod examples;

@@ -7,6 +7,7 @@ mod path_conflicts;
 mod planner;
 pub mod saved;
 mod schedule;
+mod state_access;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -31,6 +32,7 @@ pub use offline::{Assumptions, OfflinePlan};
 pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
 pub(crate) use planner::{clocks, observed_clusters, refuse_actions};
 pub use schedule::{Job, Schedule, schedule};
+pub use state_access::StateAccess;
 
 /// The kind of a change, for sorting, counting and symbols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -414,6 +416,9 @@ pub struct Plan {
     pub upgraded_from: Option<QuorateVersion>,
     /// The change of the state's recipients. The caller of `apply` makes it, after the last job.
     pub recipients: Option<RecipientChange>,
+    /// What else affects access to the state. The caller of [`make`] sets it, as it has the keys.
+    #[serde(default, skip_serializing_if = "StateAccess::is_empty")]
+    pub state_access: StateAccess,
     /// All known machines, with their connections.
     #[serde(skip)]
     pub machines: Vec<Machine>,
@@ -499,9 +504,18 @@ impl Plan {
         summary
     }
 
-    /// True if applying the plan would do nothing at all.
+    /// True if the plan has nothing to apply or to approve.
     pub fn is_no_op(&self) -> bool {
+        // Otherwise, a commit could trust the key of a removed recipient again without any review.
+        if self.state_access.second_signing_key.is_some() {
+            return false;
+        }
         self.keeps_objects_and_outputs() && self.recipients.is_none()
+    }
+
+    /// True if the plan takes the state away from a recipient.
+    pub fn removes_recipient(&self) -> bool {
+        self.recipients.as_ref().is_some_and(|change| !change.removed.is_empty())
     }
 
     /// True if the plan changes no object and no output.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::Plan;
+use super::{Plan, StateAccess};
 use crate::value::Text;
 use crate::world::Host;
 
@@ -22,6 +22,11 @@ impl OfflinePlan {
     /// Returns the changes. [`Plan::offline`] is set.
     pub fn plan(&self) -> &Plan {
         &self.plan
+    }
+
+    /// Sets [`Plan::state_access`].
+    pub fn set_state_access(&mut self, access: StateAccess) {
+        self.plan.state_access = access;
     }
 
     /// Returns the hosts that a real plan would connect to: those of its data sources, and the old

@@ -28,6 +28,16 @@ impl State {
         self.history.iter().skip(last_reseal.unwrap_or(0)).flat_map(|run| &run.recipients)
     }
 
+    /// Returns everyone who has ever been a recipient.
+    pub fn all_recipients(&self) -> Recipients {
+        self.history.iter().flat_map(|run| &run.recipients).flatten().cloned().collect()
+    }
+
+    /// Returns true before the first apply.
+    pub fn is_unused(&self) -> bool {
+        self.objects.is_empty() && self.used_recipients().next().is_none()
+    }
+
     /// Returns what re-encrypting the state for `configured` would change, if anything.
     pub fn recipient_change(&self, configured: &Recipients) -> Option<RecipientChange> {
         let mut change = RecipientChange::default();

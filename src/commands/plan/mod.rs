@@ -57,15 +57,15 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     let (runtime, _interrupts) =
         runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
     let locked = session.open_state(context, "plan", Access::Read, args.work.lock_timeout())?;
-    let made = runtime.block_on(async {
+    let mut made = runtime.block_on(async {
         let events = reporter.events();
         let planning = session.plan(locked.state(), &options, &*events, &mut context.diagnostics);
         let planning = reporter.during(0, planning).await;
         session.hosts.close().await;
         planning
     })?;
+    session.review_state_access(&mut made.planning.plan, &locked, &mut context.diagnostics)?;
     let plan = &made.planning.plan;
-    session.check_recipients(plan, &locked, &mut context.diagnostics)?;
     reporter.report_plan(context, plan)?;
     let notices = notices(context.diagnostics.iter());
     if let Err(error) = session.try_secrets(plan) {

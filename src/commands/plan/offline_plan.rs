@@ -14,8 +14,8 @@ use quorate_engine::scope::PlanOptions;
 
 use super::{PlanArgs, exit_status};
 use crate::files::{plan_file, releases};
-use crate::keys::recipients;
 use crate::keys::signing::KeyFile;
+use crate::keys::{recipients, state_access};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::reporter::Reporter;
@@ -40,13 +40,15 @@ pub fn run(
     let locked = releases::locked(&context.environment).with_uploads(&state, &inputs.registry);
     inputs.registry.data_source(Arc::new(locked));
 
-    let offline = offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
-    let plan = offline.plan();
+    let mut offline =
+        offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
     let settings = &inputs.config.settings;
+    let key_file = KeyFile::of_backend(&*backend)?;
+    offline.set_state_access(state_access::of(offline.plan(), &state, settings, key_file.as_ref()));
+    let plan = offline.plan();
     // The recipients stand for the public keys of the missing identity.
     let public_keys = || settings.recipients().into_iter().collect();
     warn_about_plan(plan, &state, public_keys, &mut context.diagnostics);
-    let key_file = KeyFile::of_backend(&*backend)?;
     recipients::check(plan, &state, settings, key_file, &mut context.diagnostics)?;
     reporter.report_plan(context, plan)?;
     if let Some(path) = &args.out {

@@ -71,15 +71,14 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     if args.dry_run {
         return print_result(context, "Would re-encrypt", &resealed, &ring);
     }
+    let new_key = if locked.is_remote() { Some(new_key(context, &ring)?) } else { None };
     if !ring.can_decrypt() && !args.auto_approve && !context.ui.approve(&RESEAL, true)? {
         context.ui.line("Cancelled. Nothing was changed.")?;
         return Ok(Exit::User);
     }
     audit::begin(&mut locked, Some(&config.settings));
     locked.set_exit_status(0)?;
-    if locked.is_remote() {
-        let random = LocalIdentity::from_environment(&context.environment);
-        let (sealed, key) = SealedKey::generate(&random, |seed| ring.seal(seed))?;
+    if let Some((sealed, key)) = new_key {
         let file = KeyFile::from(sealed);
         file.save_pending()?;
         locked.save_resealed(resealed.state.clone(), key)?;
@@ -135,12 +134,7 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
             return Err(removal_is_pending().into());
         }
         let ring = Keyring::gather(&context.environment, &config.settings, None)?;
-        // Whoever creates a key can keep it.
-        if !ring.can_decrypt() {
-            return Err(prepared_by_outsider().into());
-        }
-        let random = LocalIdentity::from_environment(&context.environment);
-        let (key, _) = SealedKey::generate(&random, |seed| ring.seal(seed))?;
+        let (key, _) = new_key(context, &ring)?;
         file.next = Some(NextKey { key, recipients: configured, removed: change.removed });
     }
     if file == before {
@@ -159,6 +153,15 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     Ok(Exit::Success)
 }
 
+/// Generates a signing key for the new recipients, of whom the user must be one.
+fn new_key(context: &Context, ring: &Keyring) -> Result<(SealedKey, Signing), Stop> {
+    if !ring.can_decrypt() {
+        return Err(signing::created_by_outsider().into());
+    }
+    let random = LocalIdentity::from_environment(&context.environment);
+    SealedKey::generate(&random, |seed| ring.seal(seed))
+}
+
 fn removal_is_pending() -> Diagnostic {
     let detail = format!(
         "{FILE} has a key for an earlier removal that has not been applied. Nothing was changed."
@@ -166,13 +169,6 @@ fn removal_is_pending() -> Diagnostic {
     let help = "If that removal is merged, apply it first. Otherwise, restore the file from the main \
                 branch. Then run this command again.";
     Diagnostic::error("Another removal is pending", detail).help(help)
-}
-
-fn prepared_by_outsider() -> Diagnostic {
-    let detail = "Your identity is not one of the recipients in the \"seal\" block, so the new \
-                  signing key must not be created on your machine. Nothing was changed.";
-    let help = "Ask one of the remaining recipients to run this command.";
-    Diagnostic::error("Not a recipient", detail).help(help)
 }
 
 fn print_result(

@@ -102,15 +102,11 @@ fn new_recipients(
     settings: &Settings,
 ) -> Result<Vec<String>, Box<Diagnostic>> {
     let mut public_keys = recipients(settings)?;
-    let opening = opening(settings);
-    let configured = Location::configured(environment, &opening);
-    let identity = if public_keys.is_empty() {
-        Some(configured.unwrap_or_else(|| Location::of(environment, &opening)))
-    } else {
-        // The configured identity file need not exist on this machine.
-        configured.filter(|location| matches!(location.find(), Ok(Some(_))))
-    };
-    if let Some(location) = identity {
+    // Beside a list, the `identity` setting would be a recipient whom no plan shows or removes.
+    if public_keys.is_empty() {
+        let opening = opening(settings);
+        let configured = Location::configured(environment, &opening);
+        let location = configured.unwrap_or_else(|| Location::of(environment, &opening));
         public_keys.extend(location.unsealer()?.recipients());
     }
     public_keys.sort();

@@ -185,6 +185,15 @@ impl LocalIdentity {
         Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
     }
 
+    /// Returns true if the `seal` block lists the user, or nobody.
+    ///
+    /// # Errors
+    /// Fails if the identity is missing or invalid.
+    pub fn is_recipient(&self) -> Result<bool, Box<Diagnostic>> {
+        let own = self.identity()?.recipients();
+        Ok(self.recipients.is_empty() || own.iter().any(|key| self.recipients.contains(key)))
+    }
+
     /// Returns the public keys of the identity, or else those in the `seal` block.
     pub fn public_keys(&self) -> Vec<String> {
         self.identity().map_or_else(|_| self.recipients.clone(), Unsealer::recipients)

@@ -35,7 +35,7 @@ fn write_plan(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         page.line_after_gap(format!("{} {}.", page.paint(Tone::Bold, "Plan:"), plan_counts(plan)))?;
     }
     if plan.keeps_objects_and_outputs() {
-        page.line_after_gap("Only the recipients of the state change.")?;
+        page.line_after_gap("Only the access to the state changes.")?;
     }
     write_outputs(page, plan)?;
     Ok(())

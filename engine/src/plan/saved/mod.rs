@@ -24,7 +24,7 @@ use crate::config::{FileSnapshot, MemoryFiles, UnsealMethods};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::observed::Observed;
-use crate::plan::Plan;
+use crate::plan::{Plan, StateAccess};
 use crate::scope::PlanOptions;
 use crate::state::{QuorateVersion, RecipientChange, State, version};
 use crate::value::{Text, Value, with_plaintext_secrets, with_secrets};
@@ -236,6 +236,12 @@ impl Saved {
     /// Returns the change of recipients that was reviewed.
     pub fn recipients(&self) -> Result<Option<RecipientChange>, PlanFileError> {
         part(&self.plan["recipients"], "recipients")
+    }
+
+    /// Returns the signing keys and the other access to the state that were reviewed.
+    pub fn state_access(&self) -> Result<StateAccess, PlanFileError> {
+        let access: Option<StateAccess> = part(&self.plan["state_access"], "state_access")?;
+        Ok(access.unwrap_or_default())
     }
 
     /// Compares a state with the one that the plan is based on.
