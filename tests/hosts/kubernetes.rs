@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use crate::cluster::{Client, read};
 use crate::guides::{APPLY, PLAN, example, files};
-use crate::lab;
 use crate::workspace::{Workspace, signal};
+use crate::{judge, lab};
 
 const ALL: [&str; 6] = ["h1", "h2", "h3", "h4", "h5", "h6"];
 /// The first control plane, an additional control plane, and a worker.
@@ -70,11 +70,6 @@ fn guide() -> Workspace {
         ("10.0.0.11", "10.77.0.15"),
         ("10.0.0.20", "10.77.0.16"),
         ("10.0.0.9:6443", "10.77.0.14:6443"),
-        // The images of kubeadm's add-ons are not available in the lab.
-        (
-            "  workers ",
-            "  ignore_preflight_errors = [\"ImagePull\"]\n  skip_phases = [\"addon\"]\n  workers ",
-        ),
         ("10.0.0.6", "10.77.0.11"),
         ("10.0.0.7", "10.77.0.12"),
         ("10.0.0.8", "10.77.0.13"),
@@ -156,12 +151,10 @@ module "etcd" {
 }
 
 module "kubernetes" {
-  source                  = "builtin:control-plane"
-  nodes                   = { h3 = "10.77.0.13", h4 = "10.77.0.14" }
-  control_plane_endpoint  = "10.77.0.13:6443"
-  ignore_preflight_errors = ["ImagePull"]
-  skip_phases             = ["addon"]
-  etcd                    = module.etcd
+  source                 = "builtin:control-plane"
+  nodes                  = { h3 = "10.77.0.13", h4 = "10.77.0.14" }
+  control_plane_endpoint = "10.77.0.13:6443"
+  etcd                   = module.etcd
 
   # Otherwise, open watches delay each restart by 30 seconds.
   cluster_configuration = {
@@ -175,8 +168,8 @@ const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 /// `node`.
 pub fn upgrade(host: &str, command: &str) {
     lab::lab(&["kubernetes", host]);
-    // The images of kubeadm's add-ons and of its health check job are not available in the lab.
-    let options = "--skip-phases=addon --ignore-preflight-errors=all";
+    // On a busy machine, kubeadm's health check job misses its deadline of 15 seconds.
+    let options = "--ignore-preflight-errors=all";
     lab::on(host, &format!("kubeadm upgrade {command} {options}"));
 }
 
@@ -234,10 +227,12 @@ mod slow {
         let keys = Client::new().keys("/registry/").len();
         assert!(keys > 100, "{keys} keys of Kubernetes are in our etcd");
 
-        check_api_serves_while_members_restart(&workspace);
+        judge::deploy("h4");
+        judge::keeps_serving(|| check_api_serves_while_members_restart(&workspace));
         check_api_serves_with_a_member_down();
-        rotate_ca(&workspace);
-        check_restore(&workspace);
+        // The endpoint is the API server of h4, which both of these restart.
+        judge::service_keeps_serving(|| rotate_ca(&workspace));
+        judge::service_keeps_serving(|| check_restore(&workspace));
 
         workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
         assert_eq!(files(&ALL), before);
@@ -257,6 +252,7 @@ mod slow {
         workspace.run(&PLAN).expect_exit(0);
 
         wait_for_api_server("h3");
+        judge::deploy("h3");
         upgrade("h3", "apply v1.34.3 --yes");
         upgrade("h4", "node");
         ["h3", "h4"].into_iter().for_each(wait_for_api_server);
@@ -267,7 +263,7 @@ mod slow {
         assert_eq!(manifests(), upgraded);
         workspace.run(&PLAN).expect_exit(0);
 
-        workspace.edit("  skip_phases ", "  kubernetes_version = \"1.35.0\"\n  skip_phases ");
+        workspace.edit("  nodes ", "  kubernetes_version = \"1.35.0\"\n  nodes ");
         let warned = workspace.run(&PLAN).expect_exit(2).err;
         assert!(warned.contains("Kubernetes is not upgraded"), "{warned}");
 
@@ -301,6 +297,7 @@ mod slow {
         let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
         assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");
         assert!(read("h2", "/etc/kubernetes/manifests/etcd.yaml").contains("etcd:3.5.21-0"));
+        judge::assert_new_pod_works();
         // The next test reuses this lab and resets only the hosts that it needs.
         lab::lab(&["reset", "h3", "h4"]);
     }

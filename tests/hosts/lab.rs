@@ -16,8 +16,8 @@ pub fn env(name: &str) -> String {
     std::env::var(name).unwrap_or_else(|_| panic!("{name} is not set: use tests/run-lab"))
 }
 
-/// True if the lab runs Kubernetes 1.35 or later, as in `./check kubernetes`. That lab has
-/// kube-proxy, and its kubelets must be told to tolerate cgroup v1.
+/// True if the lab runs Kubernetes 1.35 or later, as in `./check kubernetes`. Its kubelets must
+/// be told to tolerate cgroup v1.
 pub fn has_new_kubernetes() -> bool {
     let version = env("LAB_KUBERNETES");
     let minor: u32 = version.split('.').nth(1).unwrap().parse().unwrap();

@@ -101,7 +101,8 @@ pub struct Killed {
 
 /// A private working directory and home directory.
 pub struct Workspace {
-    dir: tempfile::TempDir,
+    /// A temporary directory, or the path of one that outlives the test.
+    dir: Box<dyn AsRef<Path> + Send>,
     printed: RefCell<Vec<String>>,
     variables: Vec<(&'static str, &'static str)>,
 }
@@ -132,14 +133,19 @@ impl Workspace {
         Workspace::of("etcd-static-pod", "kubernetes_version = \"1.34.3\"")
     }
 
+    /// Returns the workspace whose `work` and `home` directories are in `dir`.
+    pub fn at(dir: impl AsRef<Path> + Send + 'static) -> Workspace {
+        lab::explain_failures(dir.as_ref());
+        Workspace { dir: Box::new(dir), printed: RefCell::default(), variables: VERBOSE.into() }
+    }
+
     fn of(module: &str, inputs: &str) -> Workspace {
         let dir = tempfile::tempdir().unwrap();
-        lab::explain_failures(dir.path());
         fs::create_dir_all(dir.path().join("home")).unwrap();
         fs::create_dir_all(dir.path().join("work")).unwrap();
         let text = CONFIGURATION.replace("SSH_CONFIG", &lab::env("LAB_SSH_CONFIG"));
         fs::write(dir.path().join("work/main.hcl"), text.replace("MODULE", module)).unwrap();
-        let workspace = Workspace { dir, printed: RefCell::default(), variables: VERBOSE.into() };
+        let workspace = Workspace::at(dir);
         workspace.with_inputs(inputs);
         workspace.run(&["init"]).expect_exit(0);
         workspace
@@ -174,7 +180,7 @@ impl Workspace {
 
     /// Returns the parent of the working directory and the home directory.
     pub fn path(&self) -> &Path {
-        self.dir.path()
+        (*self.dir).as_ref()
     }
 
     /// Returns the directory of the configuration and the state.

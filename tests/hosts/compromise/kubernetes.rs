@@ -7,8 +7,8 @@ use super::team::Team;
 use crate::cluster::combined_output;
 use crate::guides::APPLY;
 use crate::kubernetes::wait_for_api_server;
-use crate::lab;
 use crate::workspace::Workspace;
+use crate::{judge, lab};
 
 const ETCD: [&str; 1] = ["10.77.0.11"];
 
@@ -17,7 +17,6 @@ fn on_new_hosts() -> Workspace {
     lab::lab(&["reset", "h1", "h2"]);
     lab::lab(&["kubernetes", "h2"]);
     let workspace = Workspace::single_service("");
-    // The lab has no registry, and so no images for kube-proxy and CoreDNS.
     let kubernetes = format!(
         r#"data "host" "node" {{
           address     = "10.77.0.12"
@@ -29,8 +28,6 @@ fn on_new_hosts() -> Workspace {
           hosts                   = {{ cp0 = data.host.node }}
           nodes                   = {{ cp0 = "10.77.0.12" }}
           control_plane_endpoint  = "10.77.0.12:6443"
-          ignore_preflight_errors = ["ImagePull"]
-          skip_phases             = ["addon"]
         }}
         output "endpoints""#,
         lab::env("LAB_SSH_CONFIG")
@@ -86,6 +83,8 @@ mod slow {
         new.run(&APPLY).expect_exit(0);
         wait_for_api_server("h2");
 
+        judge::deploy("h2");
+        judge::assert_new_pod_works();
         assert_eq!(statuses(), ["401"; 2]);
         assert_eq!(etcd_client.open_ports(&ETCD), 0);
         let state = fs::read_to_string(new.work().join("quorate.state.json")).unwrap();

@@ -8,8 +8,8 @@ use serde_json::Value as Json;
 use super::kubernetes::{install_kubectl, lab_inputs, wait_for_nodes};
 use super::reader::{Hosts, Reader, assert_contains};
 use crate::kubernetes::until;
-use crate::lab;
 use crate::s3_server::S3Server;
+use crate::{judge, lab};
 
 const NODE: &str = "h2";
 const ENCRYPTION_FILE: &str = "/etc/kubernetes/pki/enc.yaml";
@@ -100,6 +100,7 @@ fn create_cluster() -> Reader {
     reader.configure("kubernetes", &module);
     reader.run("quorate apply; quorate kubernetes kubeconfig ~/.kube/config");
     wait_for_nodes(&reader, 1);
+    judge::deploy(NODE);
     reader
 }
 
@@ -248,11 +249,11 @@ mod slow {
         println!("{shown}");
         assert_contains(&unwrapped(&shown), "Snapshot s3://backups/etcd/prod/etcd-");
 
-        recover_namespace(&mut reader);
+        judge::keeps_serving(|| recover_namespace(&mut reader));
         interrupt_export(&reader, "KILL");
         interrupt_export(&reader, "TERM");
         assert_contains(&reader.run("quorate history | tail -n 1"), "interrupted");
-        recover_secret_with_captured_key(&mut reader);
+        judge::keeps_serving(|| recover_secret_with_captured_key(&mut reader));
 
         reader.run("quorate etcdctl put /app/kept new; quorate etcdctl del '/app/lost key'");
         reader.follow("recover-deleted-data.md#recover-other-keys");

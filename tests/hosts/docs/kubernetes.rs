@@ -6,17 +6,15 @@ use super::everyday::THREE;
 use super::reader::{Hosts, Reader, assert_contains, script};
 use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
 use crate::kubernetes::{until, upgrade};
-use crate::lab;
+use crate::{judge, lab};
 
-/// Returns the inputs that the `control-plane` module needs in the lab, which has no registry and
-/// no image of CoreDNS.
+/// Returns the inputs that the `control-plane` module needs in the lab.
 pub(super) fn lab_inputs() -> &'static str {
     if lab::has_new_kubernetes() {
         return r#"ignore_preflight_errors = ["ImagePull", "SystemVerification"]
-            skip_phases = ["addon/coredns"]
             kubelet_configuration = { failCgroupV1 = false }"#;
     }
-    "ignore_preflight_errors = [\"ImagePull\"]\nskip_phases = [\"addon\"]"
+    ""
 }
 
 /// Returns the flag that kubeadm needs in the lab, when a test runs it.
@@ -24,7 +22,7 @@ fn ignore_preflight_errors() -> &'static str {
     if lab::has_new_kubernetes() {
         return "--ignore-preflight-errors=ImagePull,SystemVerification";
     }
-    "--ignore-preflight-errors=ImagePull"
+    ""
 }
 
 /// Lets the kubelets of static pod members start in the lab.
@@ -34,17 +32,14 @@ fn tolerate_cgroup_v1(reader: &Reader) {
     }
 }
 
-/// If the lab has kube-proxy, waits until it forwards the `kubernetes` Service from the worker to
-/// exactly these API servers.
+/// Waits until kube-proxy forwards the `kubernetes` Service from the worker to exactly these API
+/// servers.
 pub(super) fn wait_for_kube_proxy(api_servers: &[&str]) {
-    if !lab::has_new_kubernetes() {
-        return;
-    }
     until(&format!("kube-proxy forwards to {api_servers:?}"), || {
         let rules = lab::on("h6", "sleep 1; iptables-save -t nat");
         let has_rule = |host: &&str| rules.contains(&format!("10.77.0.1{}:6443", &host[1..]));
         api_servers.iter().all(has_rule)
-            && rules.matches("--to-destination").count() == api_servers.len()
+            && rules.matches(":6443\n").count() == api_servers.len()
             && lab::succeeds_on("h6", "timeout 5 bash -c ': </dev/tcp/10.96.0.1/443'")
     });
 }
@@ -79,7 +74,8 @@ const ADDRESSES: [&str; 8] = [
     "10.0.0.9",
 ];
 
-/// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts.
+/// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts, and
+/// deploys the workload.
 pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Balancer) {
     let mut reader = Reader::new(Hosts::WithKubelet, &ADDRESSES[..hosts]);
     for node in ["h4", "h5", "h6"] {
@@ -102,7 +98,9 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     assert_contains(&created, &format!("Kubernetes: v{version}, 2 of 2 API servers ready"));
     reader.run("quorate etcdctl put first written");
     wait_for_nodes(&reader, 3);
+    judge::deploy("h4");
     wait_for_kube_proxy(&["h4", "h5"]);
+    judge::assert_new_pod_works();
     reader.assert_converged(&THREE);
     (reader, balancer)
 }
@@ -125,14 +123,17 @@ fn check_client_that_retries_once_sees_no_failure_with_500_mb(reader: &Reader) {
            done"#,
     );
     reader.configure("etcd", r#"etcd_version = "3.7.4""#);
-    reader.run("quorate apply");
-    reader.run("sed -i 's/infra2 = .*/infra3 = \"10.77.0.18\"/' main.hcl; quorate apply");
+    judge::keeps_serving(|| {
+        reader.run("quorate apply");
+        reader.run("sed -i 's/infra2 = .*/infra3 = \"10.77.0.18\"/' main.hcl; quorate apply");
+    });
     lab::on("h5", "touch /tmp/enough");
     let requests = String::from_utf8(writer.wait_with_output().unwrap().stdout).unwrap();
     println!("{requests}");
     assert!(requests.lines().count() > 10 && !requests.contains("FAILED"));
 
-    reader.run("quorate snapshot save ~/etcd.db; quorate restore ~/etcd.db");
+    reader.run("quorate snapshot save ~/etcd.db");
+    judge::service_keeps_serving(|| reader.run("quorate restore ~/etcd.db"));
     wait_for_nodes(reader, 3);
     let objects = reader.run("kubectl get configmaps -o name");
     let created = requests.lines().filter_map(|line| line.strip_suffix(" created"));
@@ -159,6 +160,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
         assert!(checked.lines().any(is_row), "{node} {certificate}");
     }
 
+    let watch = judge::Watch::begin();
     lab::lab(&["off", "h4"]);
     drop(balancer);
     let _balancer = Balancer::before(&["h5", "h7"]);
@@ -174,6 +176,8 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     lab::on("h7", "systemctl is-enabled kubelet");
     wait_for_nodes(&reader, 3);
     wait_for_kube_proxy(&["h5", "h7"]);
+    watch.end().assert_kept_serving();
+    judge::assert_new_pod_works();
     reader.assert_converged(&THREE);
     let secret = reader.run("kubectl --server=https://10.77.0.17:6443 describe secret app-etcd");
     assert_contains(&secret, "tls.key");
@@ -202,14 +206,16 @@ mod slow {
             lab::env("LAB_CGROUP_DRIVER"),
             lab::env("LAB_KUBERNETES"),
         ));
-        let init = |config: &str| {
+        let init = |flags: &str| {
             lab::lab(&["kubernetes", "h4"]);
             let ignore = ignore_preflight_errors();
-            lab::on("h4", &format!("kubeadm init --skip-phases=addon {ignore} --config {config}"));
+            lab::on("h4", &format!("kubeadm init {ignore} {flags}"));
         };
         reader.follow("kubernetes.md#run-kubeadm-yourself");
         reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
-        init("/root/kubeadm.yaml");
+        init("--config /root/kubeadm.yaml");
+        judge::deploy("h4");
+        judge::assert_new_pod_works();
         assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
         install_kubectl(&reader);
         reader.run(
@@ -220,8 +226,10 @@ mod slow {
 
         reader.reinstall(&["h4"]);
         reader.follow("kubernetes.md#export-the-keys");
-        init("/etc/kubernetes/pki/kubeadm.yaml");
+        // As the page says, the add-ons return from etcd.
+        init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
         reader.run("kubectl get configmap kept");
+        judge::assert_new_pod_works();
         reader.assert_converged(&THREE);
     }
 
@@ -238,6 +246,8 @@ mod slow {
         script("layout", &["stacked", "2", "10.77.0.1:6443"]);
         ["h1", "h2"].iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
         lab::lab(&["kubernetes", "h6"]);
+        judge::deploy("h1");
+        let watch = judge::Watch::begin();
         reader.follow("kubernetes.md#1-adopt-the-stacked-cluster");
         reader.run("quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
@@ -253,6 +263,8 @@ mod slow {
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
         let longest = writer.end();
         assert!(longest.as_secs() < 5, "{longest:?}");
+        watch.end().assert_kept_serving();
+        judge::assert_new_pod_works();
         for host in ["h1", "h2"] {
             lab::on(
                 host,
@@ -265,8 +277,10 @@ mod slow {
         let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
         let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);
         let flags = format!("{} --control-plane --certificate-key", ignore_preflight_errors());
-        lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
-        reader.follow_and_apply(section);
+        judge::keeps_serving(|| {
+            lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
+            reader.follow_and_apply(section);
+        });
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
         install_kubectl(&reader);
         reader.run(

@@ -9,8 +9,8 @@ use super::kubernetes::{
 use super::reader::{Hosts, Reader, assert_contains};
 use crate::external_etcd::Balancer;
 use crate::kubernetes::until;
-use crate::lab;
 use crate::s3_server::S3Server;
+use crate::{judge, lab};
 
 const NODES: [&str; 2] = ["h4", "h5"];
 /// Otherwise, open watches delay each restart of an API server by 30 seconds.
@@ -57,6 +57,7 @@ fn assert_recovered(reader: &Reader, token: &str) {
     let restored = lease();
     until("the worker renews its lease", || lease() != restored);
     wait_for_nodes(reader, 3);
+    judge::assert_new_pod_works();
     let stored = "kubectl delete secret new --ignore-not-found; kubectl create secret generic new
                   quorate etcdctl get /registry/secrets/default/new | grep -ac k8s:enc:aescbc:v1:key2:";
     reader.run(stored);
@@ -90,9 +91,11 @@ mod slow {
         reader.configure("kubernetes", &format!("{}\n{FAST_RESTARTS}", lab_inputs()));
         reader.run("quorate apply; quorate kubernetes kubeconfig ~/.kube/config");
         reader.run("kubectl create secret generic app --from-literal=password=hidden");
+        judge::deploy("h4");
         // The survivor acknowledges this write only after it has applied the earlier ones.
         reader.run("quorate etcdctl -member=infra0 put first written");
 
+        let watch = judge::Watch::begin();
         for host in ["h2", "h3"] {
             lab::lab(&["off", host]);
         }
@@ -102,6 +105,8 @@ mod slow {
             lab::succeeds_on("h4", &format!("({readyz} || true) 2>&1 | grep Forbidden"))
         });
         reader.follow("disaster-recovery.md#recover-from-quorum-loss");
+        watch.end().assert_service_kept_serving();
+        judge::assert_new_pod_works();
         assert_contains(&reader.run("kubectl get secret app -o yaml"), "aGlkZGVu");
         lab::on("h4", "! grep -F 10.77.0.12:2379 /etc/kubernetes/manifests/kube-apiserver.yaml");
         reader.assert_converged(&["infra0"]);
@@ -159,6 +164,7 @@ mod slow {
         reader.assert_converged(&THREE);
         wait_for_nodes(&reader, 3);
         wait_for_kube_proxy(&["h3", "h9"]);
+        judge::assert_new_pod_works();
         lab::on("h5", "systemctl is-active etcd-snapshot.timer");
         for host in ["h3", "h9"] {
             lab::on(host, "grep -F 10.77.0.15:2379 /etc/kubernetes/manifests/kube-apiserver.yaml");
@@ -170,7 +176,7 @@ mod slow {
     #[ignore = "needs the lab"]
     fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
         let (mut reader, _balancer) = create(6, &lab::kubernetes_before_upgrade(), FAST_RESTARTS);
-        upgrade_control_plane();
+        judge::keeps_serving(upgrade_control_plane);
         reader.run("quorate apply");
         let old_state = reader.terminal.dir().join("quorate.state.json");
         let old_state = std::fs::read(old_state).unwrap();

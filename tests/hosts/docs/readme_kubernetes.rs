@@ -6,7 +6,7 @@ mod slow {
     use crate::docs::kubernetes::{install_kubectl, lab_inputs, wait_for_nodes};
     use crate::docs::reader::{Hosts, Reader};
     use crate::external_etcd::Balancer;
-    use crate::lab;
+    use crate::{judge, lab};
 
     #[test]
     #[ignore = "needs the lab"]
@@ -28,6 +28,8 @@ mod slow {
              quorate kubernetes kubeconfig ~/.kube/config",
         );
         wait_for_nodes(&reader, 2);
+        judge::deploy("h4");
+        judge::assert_new_pod_works();
         reader.assert_converged(&THREE);
     }
 }

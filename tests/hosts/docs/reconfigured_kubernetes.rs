@@ -7,8 +7,8 @@ use super::kubernetes::{create, upgrade_control_plane, wait_for_nodes};
 use super::reader::{Reader, assert_contains};
 use crate::external_etcd::Balancer;
 use crate::kubernetes::wait_for_api_server;
-use crate::lab;
 use crate::offline::assert_same_review;
+use crate::{judge, lab};
 
 const RECONFIGURE: &str = "kubernetes.md#reconfigure-the-control-plane";
 const RENEW: &str = "kubernetes.md#renew-the-certificates-of-kubernetes";
@@ -158,22 +158,25 @@ mod slow {
     fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses() {
         let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
         let client = Client::begin();
-        roll_back_a_bad_flag(&reader);
-        reconfigure_despite_kills(&mut reader);
-        renew_despite_a_kill(&mut reader);
+        judge::keeps_serving(|| roll_back_a_bad_flag(&reader));
+        judge::keeps_serving(|| reconfigure_despite_kills(&mut reader));
+        judge::keeps_serving(|| renew_despite_a_kill(&mut reader));
         client.assert_no_failure();
 
-        upgrade_control_plane();
+        judge::keeps_serving(upgrade_control_plane);
         let output = reader.run("quorate apply");
         assert!(!output.contains("restart"), "{output}");
         assert_reconfigured(&reader, &NODES);
-        renew_after_expiry(&reader);
+        judge::service_keeps_serving(|| renew_after_expiry(&reader));
 
+        let watch = judge::Watch::begin();
         lab::lab(&["off", "h4"]);
         drop(balancer);
         let _balancer = Balancer::before(&["h5", "h7"]);
         lab::lab(&["kubernetes", "h7"]);
         reader.follow_and_apply("kubernetes.md#replace-a-control-plane-node");
+        watch.end().assert_kept_serving();
+        judge::assert_new_pod_works();
         assert_reconfigured(&reader, &["h5", "h7"]);
 
         // The snapshot has a setting that the configuration does not.
@@ -187,6 +190,7 @@ mod slow {
         ["h5", "h7"].iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
         println!("{}", reader.run("quorate restore ~/etcd.db"));
         wait_for_nodes(&reader, 3);
+        judge::assert_new_pod_works();
         assert_reconfigured(&reader, &["h5", "h7"]);
     }
 }
