@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::cluster::{host_fingerprints, read};
 use crate::guides::{APPLY, PLAN};
 use crate::kubernetes::{until, upgrade, wait_for_api_server};
-use crate::lab;
 use crate::workspace::Workspace;
+use crate::{judge, lab};
 
 /// Runs a lab script and asserts that it succeeds.
 fn script(name: &str, args: &[&str]) {
@@ -176,11 +176,13 @@ mod slow {
     fn stacked_node_survives_kubeadm_upgrade_and_expired_certificates() {
         lab::reset();
         script("layout", &["stacked", "1", "10.77.0.11:6443"]);
+        judge::deploy("h1");
         let workspace = adopt();
         check_flags_and_guard_survive_kubeadm_upgrade(&workspace);
         // The only member has just restarted, and kubeadm needs the API server.
         wait_for_api_server("h1");
         check_commands_in_the_findings_renew_the_certificates(&workspace);
+        judge::assert_new_pod_works();
     }
 
     /// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
@@ -189,8 +191,9 @@ mod slow {
     fn stacked_cluster_stays_usable_for_kubeadm() {
         lab::reset();
         script("layout", &["stacked", "1", "10.77.0.11:6443", "1.33.4"]);
+        judge::deploy("h1");
         let workspace = adopt();
-        upgrade("h1", "apply v1.34.3 --yes");
+        judge::service_keeps_serving(|| upgrade("h1", "apply v1.34.3 --yes"));
         workspace.run(&APPLY).expect_exit(0);
         workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", "keep_existing_config = []");
         let refused = workspace.run(&APPLY).expect_exit(1).errors();
@@ -212,6 +215,7 @@ mod slow {
         assert!(!renewed.contains("generate RSA"), "{renewed}");
         workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
         lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
+        judge::assert_new_pod_works();
         workspace.run(&PLAN).expect_exit(0);
     }
 }
