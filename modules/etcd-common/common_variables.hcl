@@ -220,7 +220,7 @@ variable "member_extra_args" {
 variable "override_flags" {
   type        = list(string)
   default     = []
-  description = "The flags in extra_args that may override values derived from other inputs."
+  description = "The flags in extra_args that may override values derived from other inputs, or open a listener that requires no certificate."
 }
 
 variable "wait_timeout" {

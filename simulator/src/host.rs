@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::world::{FileReply, Query, Reply, UnitReply};
+use quorate_engine::world::{FileReply, ProcessSettings, Query, Reply, UnitReply};
 use quorate_operations::rolling::{BOOT_ID, BOOT_TARGET};
 use quorate_transport::fake::World;
 
@@ -67,6 +67,14 @@ impl Inner {
             }),
             Query::Locked { path } => {
                 pids(&|process| *path == format!("{}/member/snap/db", process.data_dir))
+            }
+            Query::ProcessSettings { path, .. } => {
+                let (_, process) = own_processes
+                    .clone()
+                    .find(|(_, process)| *path == format!("{}/member/snap/db", process.data_dir))?;
+                let flags = process.flags.iter().map(|(name, value)| format!("--{name}={value}"));
+                let arguments = flags.collect();
+                Some(Reply::ProcessSettings(ProcessSettings { arguments, ..Default::default() }))
             }
             Query::Usage { path, .. } => {
                 let uses = |of: &&Process| *path == format!("{}/member/snap/db", of.data_dir);

@@ -33,6 +33,7 @@ mod kubernetes;
 mod lab;
 mod layouts;
 mod lifecycle;
+mod listeners;
 mod live_cluster;
 mod members;
 mod offline;

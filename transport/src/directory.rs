@@ -163,6 +163,7 @@ impl Directory {
             | Query::OtherOwner { .. }
             | Query::RaftLog { .. }
             | Query::TerminatingPod { .. }
+            | Query::ProcessSettings { .. }
             | Query::Usage { .. }
             | Query::Runs { .. }
             | Query::Connections { .. }

@@ -90,6 +90,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::PathWalk { path }
     | Query::Readers { path, .. }
     | Query::Locked { path }
+    | Query::ProcessSettings { path, .. }
     | Query::Usage { path, .. }
     | Query::Runs { path, .. }
     | Query::MissingMount { path }

@@ -281,6 +281,7 @@ impl Fake {
                 Ok(version.map_or(Reply::Absent, |version| Reply::Value(version.as_str().into())))
             }
             Query::PackageCandidate { .. }
+            | Query::ProcessSettings { .. }
             | Query::Usage { .. }
             | Query::KubeadmVersion
             | Query::KubeadmDryRun { .. } => Ok(Reply::Absent),

@@ -9,6 +9,7 @@ mod evidence;
 mod failure;
 pub(crate) mod holder;
 mod machine;
+mod process_settings;
 mod start;
 pub mod timeout;
 
@@ -29,6 +30,7 @@ pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs,
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
 pub use machine::Machine;
+pub use process_settings::ProcessSettings;
 pub use start::StartRequirement;
 
 /// The port of a connection that names none.
@@ -217,6 +219,14 @@ pub enum Query {
         /// The absolute path.
         path: String,
     },
+    /// The settings of the process that holds a lock on a file. Returns
+    /// [`Reply::ProcessSettings`], or `Absent` if there is no such process.
+    ProcessSettings {
+        /// The absolute path of the locked file.
+        path: String,
+        /// The start of the names of the variables to read. The others stay on the host.
+        prefix: String,
+    },
     /// The work of the process that holds a lock on a file. Returns [`Reply::Usage`], or `Absent`
     /// if there is no such process.
     Usage {
@@ -371,6 +381,8 @@ pub enum Reply {
     Processes(Vec<u32>),
     /// The work that a process has done.
     Usage(Usage),
+    /// What a process was started with.
+    ProcessSettings(ProcessSettings),
     /// The runs of a service.
     Runs(Box<Runs>),
     /// The outcome of each connection, in the order of the query.

@@ -7,6 +7,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_providers::etcd::runner::systemd::DROP_IN_HELP;
 use quorate_providers::etcd::spec::flags::EtcdImage;
 use quorate_providers::etcd::spec::lint;
+use quorate_providers::etcd::spec::listeners::{self, Listener};
 use quorate_providers::kube::pod::ParsedPod;
 use quorate_providers::kube::version::KubernetesVersion;
 use quorate_providers::pki::RenewalWindow;
@@ -36,7 +37,10 @@ impl RunningCluster {
             self.no_snapshot_timer(),
             self.unconfirmed_paths(),
         ];
-        warnings.into_iter().flatten().chain(self.unsafe_releases()).collect()
+        let open_listeners = self.members.iter().filter_map(|member| {
+            listeners::warning(&member.name, &Listener::all(&member.process.flags))
+        });
+        warnings.into_iter().flatten().chain(self.unsafe_releases()).chain(open_listeners).collect()
     }
 
     fn list(&self, rows: impl Fn(&RunningMember) -> Vec<String>) -> Option<String> {
@@ -257,7 +261,17 @@ pub(super) mod tests {
         let info = Certificate::from_pem(PEER).unwrap().info().unwrap();
         let end = info.not_after.unix_timestamp();
         let year = end - info.not_before.unix_timestamp();
-        let summaries = |member: RunningMember, now: i64| -> Vec<&'static str> {
+        let summaries = |mut member: RunningMember, now: i64| -> Vec<&'static str> {
+            let mutual_tls = [
+                ("listen-client-urls", "https://10.0.0.6:2379"),
+                ("listen-peer-urls", "https://10.0.0.6:2380"),
+                ("cert-file", "/pki/server.pem"),
+                ("peer-trusted-ca-file", "/pki/ca.pem"),
+            ];
+            member
+                .process
+                .flags
+                .extend(mutual_tls.map(|(name, value)| (name.into(), value.into())));
             let cluster = RunningCluster {
                 runner: Runner::Systemd,
                 id: "1".to_owned(),

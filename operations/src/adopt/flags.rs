@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::value::Value;
 use quorate_providers::etcd::spec::flags::{EtcdImage, EtcdMember, Peer};
 use quorate_providers::etcd::spec::lint;
+use quorate_providers::etcd::spec::listeners::Listener;
 use quorate_providers::etcd::spec::network::url;
 use quorate_providers::etcd::spec::version::release_in;
 use quorate_providers::kube::version::KubernetesVersion;
@@ -45,8 +46,11 @@ pub(super) fn inputs(members: &[RunningMember]) -> Vec<(&'static str, Value)> {
         Some((member.name.clone(), object(single)?))
     });
     let single: Vec<(String, Value)> = single.collect();
+    // Clients may depend on an open listener, so it stays, and a replacement member gets it too.
+    let listeners = members.iter().flat_map(|member| Listener::all(&member.process.flags));
     let overrides: BTreeSet<&str> = LISTENERS
         .into_iter()
+        .chain(listeners.filter_map(|listener| listener.opened_by()))
         .filter(|name| by_member.iter().any(|flags| flags.contains_key(*name)))
         .collect();
     let mut inputs = Vec::new();

@@ -335,6 +335,14 @@ pub const CHECKS: &[Check] = &[
         run: |view| view.each_host(host::disk_nearly_full),
     },
     Check {
+        name: "open_listener",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A client or peer listener [requires no \
+                  certificate](connect-clients.md#require-a-certificate-on-every-listener).",
+        run: |view| view.each_host(host::open_listener),
+    },
+    Check {
         name: "firewall_stopped",
         severity: Warning,
         in_plan: true,

@@ -7,6 +7,7 @@ use quorate_engine::provider::Remains;
 use quorate_engine::world::{Disk, Reply};
 use quorate_providers::advice::rebuild_command;
 use quorate_providers::etcd::plan::preflight::MIN_FREE_BYTES;
+use quorate_providers::etcd::spec::listeners;
 use quorate_providers::etcd::topology::former_member::Returned;
 use quorate_providers::etcd::topology::observation::Observation;
 use quorate_providers::units::size;
@@ -195,6 +196,10 @@ pub(super) fn former_member_returned(returned: &Returned<'_>) -> Option<Problem>
     let detail = format!("{host} was unreachable when its member was removed.");
     let found = Problem::new("A lost host has returned", detail, help);
     Some(Problem { witness: Some(member.addr.clone()), ..found })
+}
+
+pub(super) fn open_listener(observed: &Observation) -> Option<Problem> {
+    listeners::warning(&observed.member.name, &observed.listeners).map(Problem::from)
 }
 
 pub(super) fn firewall_stopped(observed: &Observation) -> Option<Problem> {

@@ -20,6 +20,7 @@ use quorate_providers::advice::Advice;
 use quorate_providers::etcd::activity;
 use quorate_providers::etcd::resource::cluster::has_member;
 use quorate_providers::etcd::spec::flags::POD_NAME;
+use quorate_providers::etcd::spec::listeners::Listener;
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::member_host::{HEARTBEAT, heartbeat, metrics_query};
 use quorate_providers::etcd::topology::observation::{Observation, observe};
@@ -282,6 +283,7 @@ async fn with_running_settings(member: MemberHost, look: &dyn Look) -> MemberHos
         credentials: process.credentials(),
         peer_credentials: probe::peer_credentials_in(process.flags.clone()),
         initial_cluster: flag("initial-cluster").unwrap_or_default(),
+        detected_listeners: Listener::all(&process.flags),
         heartbeat: heartbeat(process.flag(HEARTBEAT)),
         data_dir: process.flag("data-dir").map_or(member.data_dir, str::to_owned),
         certificates: process.certificates(),

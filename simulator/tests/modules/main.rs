@@ -22,6 +22,7 @@ mod kubeadm;
 mod latency;
 mod layouts;
 mod lifecycle;
+mod listeners;
 mod member_plans;
 mod members;
 mod missing_hosts;

@@ -15,7 +15,8 @@ use quorate_engine::world::{
 };
 
 use super::{
-    Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, mounts, readers,
+    Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, mounts, process_settings,
+    readers,
 };
 use crate::machine::Answers;
 use crate::{error, path, sh};
@@ -82,6 +83,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("terminating_pod {index} {}", sh::quote(pod)));
             }
             Query::Locked { path } => commands.push(format!("holders {index} {}", word(path))),
+            Query::ProcessSettings { path, prefix } => {
+                let prefix = sh::quote(prefix);
+                commands.push(format!("answer {index} process_settings {} {prefix}", word(path)));
+            }
             Query::Usage { path, open } => {
                 commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
             }
@@ -482,6 +487,7 @@ impl<'a> ScriptOutput<'a> {
             Query::RaftLog { .. } | Query::TerminatingPod { .. } | Query::PackageHold { .. } => {
                 Ok(self.values.get(&index).map_or(Reply::Absent, |_| Reply::Done))
             }
+            Query::ProcessSettings { .. } => Ok(self.parsed(index, process_settings::reply)),
             Query::Usage { .. } => Ok(self
                 .values
                 .get(&index)

@@ -264,19 +264,26 @@ read_as() (
     if [ "$i" = "$(id -u)" ]; then set --; else set -- setpriv "--reuid=$i" "--regid=$1" "--groups=$*"; fi
     timeout 2 "$@" head -c 65536 "$c"
 )
+# Prints the user, the group and the other groups of process directory $1.
+ids_of() { sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$1/status"; }
+# Prints the config file that process directory $1 names in an argument or a variable.
+config_of() {
+    c=$(cat "$1/cmdline" "$1/environ" | tr '\000' '\n' | sed 's/=/\n/' |
+        sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
+    case $c in '') return 0 ;; /*) ;; *) c=$(readlink "$1/cwd")/$c ;; esac
+    read_as "$1" "$c" $(ids_of "$1")
+}
 # Prints the members named $1, each with its config file, and with those of its arguments and
 # variables that contain path $2. The other variables may be secret.
 readers() {
     for f in $(grep -lx -- "$1" /proc/[0-9]*/comm); do
         f=${f%/comm}
         pid=${f#/proc/}
-        ids=$(sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$f/status")
+        ids=$(ids_of "$f")
         is_member "$f" "${ids%%"$NL"*}" "$2" "$1" || continue
         echo "process $pid"
-        a=$(cat "$f/cmdline" "$f/environ" | tr '\000' '\n')
-        printf '%s\n' "$a" | grep -aF -- "$2" | keyed "word $pid"
-        c=$(printf '%s\n' "$a" | sed 's/=/\n/' | sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
-        if [ -n "$c" ]; then read_as "$f" "$c" $ids | keyed "config $pid"; fi
+        cat "$f/cmdline" "$f/environ" | tr '\000' '\n' | grep -aF -- "$2" | keyed "word $pid"
+        config_of "$f" | keyed "config $pid"
     done
 }
 # Prints the processes that hold a lock on file $2. Checks only those in /proc/locks.
@@ -286,6 +293,17 @@ holders() {
     for p in $(sed -nE 's/^[0-9]+: FLOCK .* ([0-9]+) [^ ]+:[^ ]+:[0-9]+ .*/\1/p' /proc/locks /proc/locks 2>/dev/null | sort -u); do
         if [ "$(find -L "/proc/$p/fd" -maxdepth 1 -samefile "$2" 2>/dev/null)" ]; then printf 'q %s %s\n' "$1" "$p"; fi
     done
+}
+# Prints the settings of the process that holds a lock on file $1, with the variables that start
+# with $2. The arguments come last, so that they are missing if the process exits meanwhile.
+process_settings() {
+    p=$(holders 0 "$1")
+    [ -n "$p" ] || return 0
+    f=/proc/${p##* }
+    a=$(tr '\000\n' '\n ' <"$f/environ") || return 0
+    printf '%s\n' "$a" | grep -a "^$2" | keyed variable
+    config_of "$f" | keyed config
+    tr '\000\n' '\n ' <"$f/cmdline" | keyed argument
 }
 # Prints the ID, CPU ticks and bytes read of the process that holds a lock on file $2, the inode of
 # that file, and the size and path of its newest open file that matches $3.

@@ -12,6 +12,7 @@ pub mod facts;
 mod fields;
 mod formats;
 mod mounts;
+mod process_settings;
 mod readers;
 pub(super) mod start;
 

@@ -16,6 +16,7 @@ mod keep_existing_config;
 mod learner;
 pub mod membership;
 mod open_change;
+mod open_listeners;
 pub mod preflight;
 pub mod quota;
 pub mod recorded_restart;

@@ -7,7 +7,7 @@ use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::Content;
 
-use super::preflight;
+use super::{open_listeners, preflight};
 use crate::attrs::typed::Names;
 use crate::etcd::runner::{Runner, StartupFile, systemd};
 use crate::etcd::spec::flags::EtcdMember;
@@ -50,6 +50,12 @@ impl Settings {
         let member = runner.member(&wanted)?;
         let inputs = Inputs::read(&wanted)?;
         let mut warnings = lint::warnings(&member::findings(&member, &inputs))?;
+        warnings.extend(open_listeners::check(
+            runner,
+            &member,
+            &inputs.override_flags,
+            established,
+        )?);
 
         // A problem with the host refuses a new member, but only warns about an established one.
         let unit = established.and_then(systemd::unit_of);

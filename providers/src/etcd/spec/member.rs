@@ -70,7 +70,8 @@ attributes! {
         optional extra_args: BTreeMap<String, String> [may_be_sensitive()] = [],
         /// Environment variables for etcd. Requires Kubernetes 1.31 or later.
         optional extra_envs: BTreeMap<String, String> [validated_by(no_variables).may_be_sensitive()] = [],
-        /// The flags in `extra_args` that are allowed to override other attributes.
+        /// The flags in `extra_args` that are allowed to override other attributes, or to open a
+        /// listener that requires no certificate.
         optional override_flags: Vec<String> [unordered()] = [],
         /// The timeout of every wait for the member, in seconds without progress. By default, it is
         /// 30 to 300, depending on the wait.

@@ -4,6 +4,7 @@ pub mod data_dir;
 mod flag_table;
 pub mod flags;
 pub mod lint;
+pub mod listeners;
 pub mod manifest;
 pub mod member;
 pub mod network;

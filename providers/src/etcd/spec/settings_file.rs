@@ -73,7 +73,7 @@ impl SettingsFormat {
     /// Parses flags by name, skipping anything that is not a setting.
     pub fn read(self, text: &str) -> BTreeMap<String, String> {
         match self {
-            SettingsFormat::Environment => read_variables(text),
+            SettingsFormat::Environment => flags_in_variables(parse_environment_file(text)),
             SettingsFormat::Yaml => read_yaml(text),
         }
     }
@@ -86,11 +86,14 @@ fn variable(flag: &Arg) -> String {
     format!("ETCD_{name}=\"{value}\"\n")
 }
 
-fn read_variables(text: &str) -> BTreeMap<String, String> {
+/// Returns the settings among environment variables, by flag name.
+pub(crate) fn flags_in_variables(
+    variables: impl IntoIterator<Item = (String, String)>,
+) -> BTreeMap<String, String> {
     let flag = |(name, value): (String, String)| {
         Some((name.strip_prefix("ETCD_")?.to_ascii_lowercase().replace('_', "-"), value))
     };
-    parse_environment_file(text).into_iter().filter_map(flag).collect()
+    variables.into_iter().filter_map(flag).collect()
 }
 
 /// Returns true if etcd reads the flag from a YAML file. An unknown release counts as the newest.

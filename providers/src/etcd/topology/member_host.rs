@@ -20,6 +20,7 @@ use crate::attrs::typed::Names;
 use crate::etcd::runner::systemd::{self, Certificates};
 use crate::etcd::runner::{self, RunnerKind};
 use crate::etcd::spec::flags::{POD_NAME, host_of};
+use crate::etcd::spec::listeners::Listener;
 use crate::etcd::spec::member::{Inputs, Lifecycle};
 use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
@@ -63,6 +64,11 @@ pub struct MemberHost {
     pub peer_credentials: Option<Credentials>,
     /// The `--initial-cluster` of a running member that is not in the state.
     pub initial_cluster: String,
+    /// The listeners of a running member that is not in the state, and whose data directory may be
+    /// unknown.
+    pub detected_listeners: Vec<Listener>,
+    /// True if a flag or a variable of the member is sensitive.
+    pub has_secret_settings: bool,
     /// The query for the metrics on loopback, which need no certificate.
     pub local_metrics: Option<Query>,
     /// The query for the member's metrics, if it also serves them apart from its client URL.
@@ -138,6 +144,7 @@ impl MemberHost {
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
             guard_drop_in,
             manifest: manifest_path(member),
+            has_secret_settings: has_secret_settings(member),
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: is_compacted_by_kubernetes || has_auto_compaction,
             wal_dir,
@@ -166,6 +173,8 @@ impl MemberHost {
             local_metrics: None,
             peer_credentials: None,
             initial_cluster: String::new(),
+            detected_listeners: Vec::new(),
+            has_secret_settings: false,
             credentials: Credentials::healthcheck(CERTIFICATES_DIR),
             data_dir: DATA_DIR.to_owned(),
             certificates: kubeadm_certificates(CERTIFICATES_DIR),
@@ -217,6 +226,13 @@ impl MemberHost {
     pub fn location(&self) -> (Host, String) {
         (self.host.clone(), self.data_dir.clone())
     }
+}
+
+/// A secret that is still sealed is an unknown value.
+fn has_secret_settings(member: &Value) -> bool {
+    let names = [Names::<Inputs>::extra_args, Names::<Inputs>::extra_envs];
+    let mut settings = names.into_iter().filter_map(|name| member.attr(name));
+    settings.any(|setting| setting.has_sensitive() || !setting.is_wholly_known())
 }
 
 fn manifest_path(member: &Value) -> Option<String> {

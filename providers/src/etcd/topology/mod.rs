@@ -12,4 +12,5 @@ pub mod observation;
 pub mod probe;
 pub mod requirement;
 pub mod routes;
+mod running_flags;
 pub mod startup;

@@ -9,9 +9,11 @@ use super::exchange::{Ask, ask_one, in_one_round_trip};
 use super::member_host::MemberHost;
 use super::member_state::MemberState;
 use super::requirement::{check, tools};
+use super::running_flags;
 use crate::attrs;
 use crate::etcd::runner::{bootstrap_guard, is_guarded};
 use crate::etcd::spec::flags::{Ports, https};
+use crate::etcd::spec::listeners::Listener;
 use crate::etcd_api::{Call, Denial};
 use crate::kube::pod::ParsedPod;
 use crate::tls::bundle;
@@ -38,6 +40,8 @@ pub struct Observation {
     pub other_owners: Vec<(String, String)>,
     /// The state of the unit that loads the firewall rules.
     pub firewall: Option<Reply>,
+    /// The client and peer listeners of its process.
+    pub listeners: Vec<Listener>,
     /// When its certificates expire.
     pub certificates: Vec<Expiry>,
     /// The finding about the tools that its host lacks, if any.
@@ -104,6 +108,7 @@ impl Observation {
             has_leader: None,
             missing_tools: check(&member.host, &tools(runs_as_root), ask),
             firewall: member.firewall_unit.clone().map(|name| ask(Query::Unit { name })),
+            listeners: listeners(member, ask),
             denials,
             lacks_bootstrap_guard: lacks_guard || has_ineffective_drop_in,
             disks: location.storage().filter_map(|path| disk(path, ask)).collect(),
@@ -142,6 +147,20 @@ impl Observation {
         }
         None
     }
+}
+
+/// Returns the listeners of the member's process, without any URL that may be secret.
+fn listeners(member: &MemberHost, ask: &mut Ask<'_>) -> Vec<Listener> {
+    let Some(flags) = running_flags::read(&member.data_dir, ask) else {
+        return member.detected_listeners.clone();
+    };
+    let mut listeners = Listener::all(&flags);
+    if member.has_secret_settings {
+        for listener in &mut listeners {
+            listener.url = format!("a URL in --{}", listener.flag);
+        }
+    }
+    listeners
 }
 
 /// Returns the flags in a manifest, or `None` if it is missing or invalid.

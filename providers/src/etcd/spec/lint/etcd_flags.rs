@@ -8,6 +8,7 @@ use quorate_engine::suggest::nearest;
 use super::flag_table::{self, flag};
 use super::{Setting, Source, flag_relations, flag_value, settings, value};
 use crate::etcd::spec::flags::{Arg, EtcdMember};
+use crate::etcd::spec::listeners::is_url_flag;
 use crate::etcd::spec::settings_file::has_yaml_key;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::lint::Finding;
@@ -93,14 +94,14 @@ pub(super) fn owned_flags(extra_args: &[Arg], permitted: &[String]) -> Vec<Findi
     extra_args.iter().filter_map(|arg| ownership(&arg.name, permitted)).collect()
 }
 
-/// Finds entries of `override_flags` that name no managed flag.
+/// Finds entries of `override_flags` that name neither a managed flag nor a listener.
 pub(super) fn needless_overrides(permitted: &[String]) -> Vec<Finding> {
     let finding = |name: &String| {
         let detail = format!("`{name}` is not a flag that Quorate derives from other attributes.");
         let finding = Finding::error("Override has no effect", detail);
         finding.help("Check its spelling, or remove it from `override_flags`.")
     };
-    permitted.iter().filter(|name| !is_owned(name)).map(finding).collect()
+    permitted.iter().filter(|name| !is_owned(name) && !is_url_flag(name)).map(finding).collect()
 }
 
 fn ownership(name: &str, permitted: &[String]) -> Option<Finding> {
