@@ -42,7 +42,7 @@ fn put(key: &str) {
     assert!((0..5).any(|_| client.run(HOSTS[0].2, &["put", key, "x"]).status.success()));
 }
 
-fn check_first_apply(workspace: &mut Workspace, server: &S3Server) {
+fn configure_uploads(workspace: &mut Workspace) {
     let identity = fs::read_to_string(workspace.path().join("home/.config/quorate/identity.txt"));
     let recipient =
         identity.unwrap().split_whitespace().find(|w| w.starts_with("age1")).map(String::from);
@@ -58,6 +58,10 @@ fn check_first_apply(workspace: &mut Workspace, server: &S3Server) {
     workspace.edit(MEMBERS, &settings);
     workspace.add("variable \"secret\" {\n  sensitive = true\n}\n");
     set_credentials(workspace);
+}
+
+fn check_first_apply(workspace: &mut Workspace, server: &S3Server) {
+    configure_uploads(workspace);
     assert_prints(&workspace.run(&APPLY).expect_exit(3), "The bucket backups does not exist.");
     assert_prints(&workspace.run(&RESTORE).expect_exit(3), "Bucket not found");
     server.request(&["-X", "PUT"], "backups").unwrap();
@@ -206,6 +210,32 @@ fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
 
 mod slow {
     use super::*;
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn old_state_does_not_restore_an_old_backup() {
+        lab::lab(&["reset", "h1"]);
+        let server = S3Server::start("backup", SECRET);
+        server.request(&["-X", "PUT"], "backups").unwrap();
+        let mut workspace = Workspace::single_service("");
+        configure_uploads(&mut workspace);
+        workspace.run(&APPLY).expect_exit(0);
+        put("key/before");
+        run_jobs(&server, &["h1"]);
+        workspace.keep();
+        workspace.run(&RESTORE).expect_exit(0);
+        put("key/after");
+        let newest = format!("{PREFIX}{}", run_jobs(&server, &["h1"]).pop().unwrap());
+
+        lab::lab(&["reset", "h1"]);
+        workspace.restore();
+        let refused = workspace.run(&RESTORE);
+        assert_ne!(refused.code, Some(0));
+        assert_prints(&refused, "The state may be old");
+        assert_prints(&refused, &newest);
+        workspace.run(&[RESTORE[0], RESTORE[1], &newest]).expect_exit(0);
+        assert!(Client::new().keys("key").contains("key/after"));
+    }
 
     #[test]
     #[ignore = "needs the lab"]

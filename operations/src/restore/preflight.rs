@@ -12,6 +12,7 @@ use quorate_engine::suggest::did_you_mean;
 use quorate_engine::world::{FailureEffect, Host, Look, Reply, WorldError, join_all};
 use quorate_providers::etcd::plan::{quota, upgrade};
 use quorate_providers::etcd::runner;
+use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::etcd::topology::probe;
 use quorate_providers::etcd_api::{self, Call, MemberList};
 use quorate_providers::host::files;
@@ -43,6 +44,31 @@ pub(super) fn check_access(observed: &SurveyedMembers) -> Result<(), Diagnostic>
         Some(finding) => Err(Diagnostic { severity: Severity::Error, ..finding }),
         None => Ok(()),
     }
+}
+
+/// Fails if a former member would give a snapshot only for the password, which it never gets.
+pub(super) async fn check_former_members(
+    look: &dyn Look,
+    members: &[KnownMember],
+) -> Result<(), Diagnostic> {
+    for former in members.iter().filter(|member| member.addr.is_on_lost_host()) {
+        let KnownMember { host, credentials, client_url, .. } = former;
+        let query = credentials.ask(host, Call::Permissions, client_url).query;
+        let reply = ask_one(look, host, query).await;
+        if !reply.is_ok_and(|reply| etcd_api::Denial::of(&reply).is_some()) {
+            continue;
+        }
+        let detail = format!(
+            "The removed member on {host} serves a second cluster, and requires a password for a \
+             snapshot. Quorate sends none to a removed member. Nothing was changed."
+        );
+        let help = help!(
+            "Power that host off. Or stop etcd there and run `{}`, which renames its data.",
+            Quorate::Apply
+        );
+        return Err(Diagnostic::external("Cannot back up the second cluster", detail).help(help));
+    }
+    Ok(())
 }
 
 /// Fails if `-powered-off` names a member whose host is reachable, or if `-exclude-survivor` names

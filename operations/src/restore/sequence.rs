@@ -139,6 +139,7 @@ impl<O: Operator> Restoring<'_, O> {
         // needs to be restored.
         let kept = self.cluster_to_keep(&found);
         if kept.is_some() && self.add_former_members().await {
+            preflight::check_former_members(&*self.run.world, &self.cluster.members).await?;
             found = self.survey().await;
         }
         if let Some(record) = &kept

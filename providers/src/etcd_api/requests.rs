@@ -190,6 +190,13 @@ impl Credentials {
         }
     }
 
+    /// Returns the credentials for requests to a former member, which never gets the password. It
+    /// may have been removed because it was compromised, and the CA still vouches for it: a
+    /// revocation does not apply to server certificates, and its host has the old CA file.
+    pub fn for_former_member(self) -> Self {
+        Self { has_untrusted_ca: true, ..self }
+    }
+
     /// Builds a request from `host` to the member at `endpoint`.
     pub fn ask(&self, host: &Host, call: Call, endpoint: &str) -> Ask {
         let request =

@@ -9,6 +9,7 @@ use crate::guides::{APPLY, PLAN};
 use crate::kubernetes::until;
 use crate::lab;
 use crate::s3_server::{ENDPOINT, S3Server};
+use crate::snapshots::assert_prints;
 use crate::workspace::Workspace;
 
 const H1: [&str; 1] = ["10.77.0.11"];
@@ -228,5 +229,48 @@ mod slow {
         assert_eq!(open_ports(&["10.77.0.11", "10.77.0.12", "10.77.0.14"]), [0; 3]);
         assert!(!members().contains("10.77.0.13"));
         assert!(!team.accepts(&with_the_host));
+    }
+
+    #[test]
+    #[ignore = "needs the lab"]
+    fn removed_host_gets_no_new_password() {
+        lab::reset();
+        let mut workspace = Workspace::new();
+        workspace.run(&APPLY).expect_exit(0);
+        lab::lab(&["off", "h3"]);
+        workspace.edit(", infra2 = \"10.77.0.13\"", "");
+        workspace.run(&APPLY).expect_exit(0);
+        revoke_all(&workspace, "[\"infra2\"]");
+
+        // A real attacker logs the request. Here, etcd logs that the right password has arrived.
+        lab::lab(&["boot", "h3"]);
+        lab::lab(&["ready", "h3"]);
+        lab::on(
+            "h3",
+            "printf 'ETCD_%s\\n' FORCE_NEW_CLUSTER=true LOG_LEVEL=debug CLIENT_CERT_AUTH=false \
+             >>/etc/default/etcd; systemctl restart etcd",
+        );
+        let client = Client::of("h3");
+        let etcdctl = |args: &[&str]| client.run("10.77.0.13", args).status.success();
+        until("the attacker adds a user", || etcdctl(&["user", "add", "root:new-password"]));
+        assert!(etcdctl(&["auth", "enable"]));
+        let search = "journalctl --sync; journalctl -u etcd -o cat | grep 'authenticated a user'";
+
+        workspace.set_env("QUORATE_ETCD_PASSWORD", "new-password");
+        for command in [&["status"][..], &PLAN, &["restore", "-confirm=module.etcd"]] {
+            assert_prints(&workspace.run(command), "serves a second cluster");
+            assert!(!lab::succeeds_on("h3", search), "{command:?}");
+        }
+        // Without SSH, the other members' hosts query it.
+        let ssh_rule = "INPUT -p tcp --dport 22 -j REJECT --reject-with tcp-reset";
+        lab::on("h3", &format!("iptables -I {ssh_rule}"));
+        assert_prints(&workspace.run(&["status"]), "repair SSH access");
+        assert!(!lab::succeeds_on("h3", search));
+        assert!(etcdctl(&["--user=root:new-password", "get", "key"]));
+        assert!(lab::succeeds_on("h3", search), "the log shows a password that does arrive");
+
+        // This is what `restore` has advised.
+        lab::on("h3", &format!("iptables -D {ssh_rule}; systemctl stop etcd"));
+        assert_prints(&workspace.run(&APPLY).expect_exit(0), "Clean up the lost host");
     }
 }

@@ -14,7 +14,8 @@ use super::member_host::MemberHost;
 use super::member_state::Location;
 use super::probe;
 use crate::etcd::spec::member::LoadedCas;
-use crate::etcd_api::{self, Call, Status};
+use crate::etcd_api::view::metric;
+use crate::etcd_api::{self, Call, Denial, Status};
 use crate::tls::bundle;
 
 /// A member in the record of a lost host.
@@ -41,7 +42,8 @@ enum CaFile {
 impl FormerMember<'_> {
     /// Returns `None` if the member's location is unknown.
     pub fn of(member: &ClusterObject) -> Option<FormerMember<'_>> {
-        let at = probe::location(&member.attrs)?;
+        let mut at = probe::location(&member.attrs)?;
+        at.credentials = at.credentials.for_former_member();
         Some(FormerMember {
             addr: &member.addr,
             attrs: &member.attrs,
@@ -53,14 +55,27 @@ impl FormerMember<'_> {
 
     /// Returns true if the member tells the host of `peer` that it has a leader.
     async fn is_serving(&self, look: &dyn Look, peer: &MemberHost) -> bool {
-        let location = Location { credentials: peer.credentials.clone(), ..self.at.clone() };
+        let credentials = peer.credentials.clone().for_former_member();
+        let location = Location { credentials, ..self.at.clone() };
         let reply =
             in_one_round_trip(look, &peer.host, |ask| location.call(Call::Status, ask)).await;
+        if reply.as_ref().is_ok_and(|reply| Denial::of(reply).is_some()) {
+            let metrics =
+                in_one_round_trip(look, &peer.host, |ask| location.call(Call::Metrics, ask)).await;
+            return self.has_leader_in(metrics.as_ref().ok());
+        }
         let Ok(Status { header, leader, .. }) = etcd_api::status(reply.as_ref().ok()) else {
             return false;
         };
         let found = MemberIds { cluster_id: header.cluster_id, member_id: header.member_id };
         leader.is_some() && self.owner_of(&found) == Some(DataOwner::FormerMember)
+    }
+
+    /// Returns true if metrics, which need no password, are this member's and show a leader.
+    fn has_leader_in(&self, metrics: Option<&Reply>) -> bool {
+        let Some(ids) = self.ids else { return false };
+        let id = format!("etcd_server_id{{server_id=\"{}\"}}", ids.member_id);
+        metric(metrics, &id).is_some() && metric(metrics, "etcd_server_has_leader") == Some(1.0)
     }
 
     fn owner_of(&self, found: &MemberIds) -> Option<DataOwner> {

@@ -46,6 +46,10 @@ pub struct KnownMember {
 impl KnownMember {
     /// Reads a member from its object. Returns `None` if its name or location is unknown.
     pub fn of(addr: &InstanceAddr, object: &Value) -> Option<KnownMember> {
+        let mut credentials = probe::credentials(object);
+        if addr.is_on_lost_host() {
+            credentials = credentials.for_former_member();
+        }
         Some(KnownMember {
             addr: addr.clone(),
             object: object.clone(),
@@ -57,7 +61,7 @@ impl KnownMember {
             release: attrs::text(object, runner::of(object).version_attr()).and_then(release_in),
             client_url: probe::client_url(object)?,
             is_learner: member::is_learner(object),
-            credentials: probe::credentials(object),
+            credentials,
             data_dir: member::data_dir(object).ok()?,
             wal_dir: runner::wal_path(object).ok()?,
         })
