@@ -36,6 +36,7 @@ impl Coordinator<'_> {
             index,
             addr,
             reader: self.sources[index].reader.clone(),
+            machines: self.run.inputs.registry.machines.clone(),
             world: self.run.world.clone(),
             env: self.run.env.clone(),
             events: self.run.events.clone(),

@@ -111,6 +111,9 @@ impl Coordinator<'_> {
         if let Some(reader) = &self.sources[index].reader {
             planned = reader.protect(planned);
         }
+        for protection in &self.sources[index].protections {
+            protection.protect(&mut planned);
+        }
         check_consistent(&planned, approved).map_err(|reason| {
             let detail = format!(
                 "Values that became known during apply changed the plan for {addr}: {reason}. \

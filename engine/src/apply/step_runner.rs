@@ -200,7 +200,7 @@ impl StepRunner<'_> {
         let report = RefCell::new(report);
         let wait = Wait {
             step,
-            look: self.world,
+            world: self.world,
             stop: self.stop.clone(),
             secrets: Secrets::default(),
             allows_reboot: true,

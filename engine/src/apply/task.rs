@@ -12,6 +12,7 @@ use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
 use crate::event::{Event, Events};
 use crate::plan::Reader;
+use crate::provider::machines::Machines;
 use crate::provider::sensitive::Secrets;
 use crate::provider::{
     DataSource, Env, IssuedCertificate, RealizeRequest, Realized, Resource, Rollback,
@@ -115,6 +116,8 @@ pub(super) struct Task {
     pub addr: InstanceAddr,
     /// The member that reads the object's files. Its resource type evaluates the checks it added.
     pub reader: Option<Reader>,
+    /// Evaluates the waits that protect the machine.
+    pub machines: Option<Arc<dyn Machines>>,
     pub world: Arc<dyn Act>,
     pub env: Arc<dyn Env>,
     pub events: Arc<dyn Events>,
@@ -280,8 +283,9 @@ impl Task {
                     self.done += 1;
                     replies.push(Vec::new());
                 }
-                (Op::Await { .. }, _) => {
+                (Op::Await { retry, .. }, _) => {
                     self.journal_intent(1).await?;
+                    self.touched |= retry.is_some();
                     self.report(Progress::Started(step));
                     replies.push(self.wait(resource, after, step).await?);
                     self.done += 1;
@@ -318,12 +322,14 @@ impl Task {
             // A wait that the reading member added is unknown to the object's own resource type.
             let reader_status =
                 self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
-            reader_status.unwrap_or_else(|| resource.wait_status(after, step, replies))
+            reader_status
+                .or_else(|| self.machines.as_ref()?.check_status(step, replies))
+                .unwrap_or_else(|| resource.wait_status(after, step, replies))
         };
         let activity = &|replies: &[Reply]| resource.activity(replies);
         let wait = Wait {
             step,
-            look: &*self.world,
+            world: &*self.world,
             stop: self.stop.clone(),
             secrets: Secrets::of(after),
             allows_reboot: false,

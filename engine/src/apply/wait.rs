@@ -16,10 +16,14 @@ use crate::provider::WaitStatus;
 use crate::provider::sensitive::Secrets;
 use crate::world::activity::{Activity, HighWaterMarks};
 use crate::world::timeout::{HELP, scaled};
-use crate::world::{Ask, FailureEffect, Look, Op, Query, Reply, Step, WorldError, join_all};
+use crate::world::{
+    Act, Ask, FailureEffect, Look, Op, Query, Reply, Retry, Step, WorldError, join_all,
+};
 
 /// The interval between polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between polls that repeat a change.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between log queries, which are more expensive for a host than other queries.
 const LOG_INTERVAL: Duration = Duration::from_secs(2);
 /// The interval between progress reports.
@@ -101,7 +105,7 @@ pub(super) enum WaitError {
 /// One [`Op::Await`] step.
 pub(super) struct Wait<'a, S, R> {
     pub step: &'a Step,
-    pub look: &'a dyn Look,
+    pub world: &'a dyn Act,
     pub stop: watch::Receiver<Stop>,
     /// The values to remove from messages.
     pub secrets: Secrets,
@@ -115,9 +119,31 @@ pub(super) struct Wait<'a, S, R> {
 }
 
 impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
+    /// Waits for the condition. If it is not met, undoes the change that the step has requested.
+    pub async fn run(self) -> Result<Vec<Reply>, WaitError> {
+        let result = self.until_ended().await;
+        if result.is_err()
+            && let Some(retry) = self.retry()
+            && let Some(error) = self.call(&retry.undo).await
+        {
+            (self.report)(Progress::Failing(error.detail));
+        }
+        result
+    }
+
+    fn retry(&self) -> Option<&Retry> {
+        let Op::Await { retry, .. } = &self.step.op else { return None };
+        retry.as_deref()
+    }
+
+    /// Runs a call on the step's host, and returns its error.
+    async fn call(&self, op: &Op) -> Option<WorldError> {
+        self.world.act(self.step.host.as_ref()?, vec![op.clone()]).await.failed
+    }
+
     /// Polls the hosts until the condition is met. Progress is measured concurrently, because the
     /// queries to a busy process time out.
-    pub async fn run(self) -> Result<Vec<Reply>, WaitError> {
+    async fn until_ended(&self) -> Result<Vec<Reply>, WaitError> {
         let Op::Await { asks, progress, limit, .. } = &self.step.op else { return Ok(Vec::new()) };
         let last_progress = watch::Sender::new(LastProgress { time: Instant::now(), work: None });
         let mut stop = self.stop.clone();
@@ -141,7 +167,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         let mut marks = HighWaterMarks::default();
         loop {
             tokio::time::sleep(MEASURE_INTERVAL).await;
-            let replies = join_all(asks.iter().map(|query| ask(self.look, query.clone()))).await;
+            let replies = join_all(asks.iter().map(|query| ask(self.world, query.clone()))).await;
             let replies: Result<Vec<Reply>, _> = replies.into_iter().collect();
             let Ok(replies) = replies else { continue };
             let Some(activity) = (self.activity)(&replies) else { continue };
@@ -169,14 +195,17 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     ) -> Result<Vec<Reply>, WaitError> {
         let mut state = WaitState::new(asks.len());
         loop {
-            let polled = poll(self.look, asks, &mut state).await;
+            let (call_error, mut pause) = match self.retry() {
+                Some(retry) => (self.call(&retry.call).await, RETRY_INTERVAL),
+                None => (None, POLL_INTERVAL),
+            };
+            let polled = poll(self.world, asks, &mut state).await;
             let progress = last_progress.borrow().clone();
             let has_timed_out = || progress.time.elapsed() >= limit;
-            let mut pause = POLL_INTERVAL;
             let why_pending = match polled {
                 Ok(()) => {
                     state.unreachable_since = None;
-                    match self.pending_reason(&mut state)? {
+                    match self.pending_reason(call_error, &mut state)? {
                         Some(why) => why,
                         None => return Ok(state.replies),
                     }
@@ -234,9 +263,21 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     ///
     /// # Errors
     /// Fails if the condition can never be met.
-    fn pending_reason(&self, state: &mut WaitState) -> Result<Option<String>, WaitError> {
+    fn pending_reason(
+        &self,
+        call_error: Option<WorldError>,
+        state: &mut WaitState,
+    ) -> Result<Option<String>, WaitError> {
         state.advice = None;
-        self.reason_of((self.status)(&state.replies), state)
+        let status = match call_error {
+            // The condition may hold by chance, and would not last without the change.
+            Some(error) => {
+                state.advice = error.help;
+                WaitStatus::Failing(error.detail)
+            }
+            None => (self.status)(&state.replies),
+        };
+        self.reason_of(status, state)
     }
 
     fn reason_of(

@@ -47,6 +47,9 @@ pub struct Observed {
     /// The condition of the control planes in the state.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub control_planes: Vec<ControlPlaneCondition>,
+    /// What the provider has read about the machines that the plan disrupts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub survey: Option<serde_json::Value>,
     /// Warnings and findings, each with the object it refers to.
     #[serde(skip)]
     pub remarks: Vec<(InstanceAddr, Diagnostic)>,

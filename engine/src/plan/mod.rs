@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::Diagnostic;
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
+use crate::provider::machines::Disruption;
 use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::scope::{Extent, PlanOptions};
@@ -220,6 +221,16 @@ impl Change {
         }
     }
 
+    /// Returns the job that destroys the object at `index` of the plan, if it has steps.
+    pub(crate) fn destroy_job(&self, index: usize) -> Option<(Job, &[Step])> {
+        let (job, steps) = match self {
+            Change::Replace { destroy, .. } => (Job::Remove(index), destroy),
+            Change::Delete { steps, .. } => (Job::Object(index), steps),
+            _ => return None,
+        };
+        if steps.is_empty() { None } else { Some((job, steps.as_slice())) }
+    }
+
     /// Returns the steps that undo a failed change, if there are any.
     pub fn rollback(&self) -> Option<&Rollback> {
         self.planned()?.rollback.as_ref()
@@ -391,6 +402,9 @@ pub struct Plan {
     pub outputs: BTreeMap<Text, OutputChange>,
     /// The ordered member changes of each running cluster that the plan affects.
     pub rollouts: Vec<Rollout>,
+    /// What the plan does to nodes and container runtimes, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub disruptions: Vec<Disruption>,
     /// The members of the clusters that the plan changes, waits for or warns about.
     pub involved_members: BTreeSet<InstanceAddr>,
     /// The condition of each cluster of which no member was skipped, by its first member.

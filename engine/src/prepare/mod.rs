@@ -2,7 +2,8 @@
 //!
 //! The hosts are observed once, and the plan is made from that. The exception is a plan that covers
 //! only a part of a cluster, as with `-target`. It contacts the other members only if it turns out
-//! to need them, and is then made again.
+//! to need them, and is then made again. Likewise, only a plan that disrupts a node reads that
+//! node's pods, which would take a request for each node of the cluster otherwise.
 
 pub mod offline;
 
@@ -38,7 +39,10 @@ pub async fn prepare(
             // Skipped members count as unreachable, which may be the only reason for the refusal.
             Err(_) => observed.members_on_contacted_hosts(),
         };
-        if !probe_skipped_peers(inputs, options, &needed, context, &mut observed).await {
+        let has_probed =
+            probe_skipped_peers(inputs, options, &needed, context, &mut observed).await;
+        let request = planning.as_ref().ok().and_then(|planning| planning.survey_request.clone());
+        if !has_probed && !survey_machines(inputs, request, context, &mut observed).await {
             break planning;
         }
         *diagnostics = earlier_diagnostics.clone();
@@ -70,4 +74,21 @@ pub async fn prepare(
     }
     diagnostics.reported()?;
     Ok((planning, observed))
+}
+
+/// Reads what a plan needs to know about the machines that it disrupts. Returns false if there was
+/// nothing left to read.
+async fn survey_machines(
+    inputs: &Inputs,
+    request: Option<serde_json::Value>,
+    context: ObserveContext<'_>,
+    observed: &mut Observed,
+) -> bool {
+    let Some(machines) = &inputs.registry.machines else { return false };
+    let Some(request) = request else { return false };
+    if observed.survey.is_some() {
+        return false;
+    }
+    observed.survey = Some(machines.survey(context.look, &request).await);
+    true
 }

@@ -12,6 +12,7 @@
 mod certificates;
 pub(crate) mod footprint;
 pub mod host_checks;
+pub mod machines;
 mod membership;
 mod registry;
 pub(crate) mod scheduled_plan;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::host_checks::Checks;
+use super::machines::Machines;
 use super::membership::Membership;
 use super::scheduled_plan::{Safeguarder, Verifier};
 use super::schema::Schema;
@@ -18,6 +19,7 @@ use crate::world::Ask;
 pub struct Registry {
     pub(crate) verifier: Option<(Verifier, Safeguarder)>,
     pub(crate) checks: Option<Arc<dyn Checks>>,
+    pub(crate) machines: Option<Arc<dyn Machines>>,
     resources: BTreeMap<&'static str, Arc<dyn Resource>>,
     data: BTreeMap<&'static str, Arc<dyn DataSource>>,
 }
@@ -44,6 +46,12 @@ impl Registry {
     /// Sets the checks of running clusters, whose findings every plan reports.
     pub fn checks(&mut self, checks: Arc<dyn Checks>) -> &mut Self {
         self.checks = Some(checks);
+        self
+    }
+
+    /// Sets the rolling procedure for the changes that disrupt a machine.
+    pub fn machines(&mut self, machines: Arc<dyn Machines>) -> &mut Self {
+        self.machines = Some(machines);
         self
     }
 

@@ -1,6 +1,6 @@
 //! Records the progress of a change, so that the next run can recover from a crash.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -46,8 +46,11 @@ pub struct Checkpoint {
     pub since: i64,
     /// A digest of the command's arguments. Only a command with the same ones resumes.
     pub arguments: String,
-    /// For each member whose restart has begun, the boot ID or process ID that it had before.
+    /// For each machine whose restart has begun, the boot ID or process ID that it had before.
     pub previous: BTreeMap<Text, Text>,
+    /// The machines whose turn has ended with all its checks.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub finished: BTreeSet<Text>,
 }
 
 impl StepProgress {

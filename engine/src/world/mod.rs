@@ -752,7 +752,20 @@ pub enum Op {
         progress: Vec<Vec<Ask>>,
         /// The timeout, which starts again with any progress.
         limit: Duration,
+        /// The change that brings the condition about, if it has to be requested repeatedly.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        retry: Option<Box<Retry>>,
     },
+}
+
+/// A change that a cluster may put off, as Kubernetes does with an eviction. One long [`Op::Call`]
+/// could neither report what it waits for, nor be interrupted.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Retry {
+    /// The [`Op::Call`] that runs on the step's host before each poll.
+    pub call: Op,
+    /// The [`Op::Call`] that runs if the wait fails or is interrupted.
+    pub undo: Op,
 }
 
 /// The actions on a unit.
@@ -834,6 +847,10 @@ impl fmt::Display for Op {
                 f.write_str(&argv.iter().map(word).collect::<Vec<_>>().join(" "))
             }
             Op::Compute { what } | Op::Call { what, .. } => f.write_str(what),
+            Op::Await { what, limit, retry: Some(retry), .. } => {
+                let Retry { call, undo } = &**retry;
+                write!(f, "{call} until {what} (at most {} s, or else {undo})", limit.as_secs())
+            }
             Op::Await { what, limit, progress, .. } => {
                 let idle = if progress.is_empty() { "" } else { " without progress" };
                 write!(f, "wait until {what} (at most {} s{idle})", limit.as_secs())

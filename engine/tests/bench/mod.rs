@@ -218,6 +218,7 @@ impl Resource for Toy {
             what: "it is so".into(),
             asks: Resource::look(self, &after),
             limit: Duration::from_secs(1),
+            retry: None,
         };
         let mut planned =
             Planned::new(after.clone(), vec![Step::on(&host, write), Step::on(&host, wait)]);

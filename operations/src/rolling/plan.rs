@@ -152,7 +152,12 @@ fn record(earlier: Option<&Checkpoint>, request: &Request, now: i64) -> Checkpoi
         earlier.arguments == arguments && now.saturating_sub(earlier.since) < RESUMABLE_FOR
     };
     let earlier = earlier.filter(resumes).cloned();
-    earlier.unwrap_or(Checkpoint { since: now, arguments, previous: BTreeMap::new() })
+    earlier.unwrap_or(Checkpoint {
+        since: now,
+        arguments,
+        previous: BTreeMap::new(),
+        finished: BTreeSet::new(),
+    })
 }
 
 async fn candidates<'a>(

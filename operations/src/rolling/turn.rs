@@ -111,7 +111,13 @@ impl Method {
         };
         let condition = json!({ ENDED: previous });
         let asks = vec![steps::ask(host, self.query())];
-        [restart, Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })]
+        [
+            restart,
+            Step::on(
+                host,
+                Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None },
+            ),
+        ]
     }
 }
 

@@ -164,7 +164,10 @@ impl Condition {
     fn step(&self, host: &Host, asks: Vec<Ask>, limit: Duration) -> Step {
         let condition = json!(self);
         let what = self.to_string();
-        Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
+        Step::on(
+            host,
+            Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None },
+        )
     }
 }
 

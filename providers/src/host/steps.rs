@@ -38,6 +38,7 @@ pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> 
             asks,
             progress: Vec::new(),
             limit,
+            retry: None,
         },
     )
 }

@@ -222,7 +222,14 @@ fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration)
     let asks = vec![process(host, arguments)];
     Step::on(
         host,
-        Op::Await { condition: serde_json::Value::Null, what, asks, progress: Vec::new(), limit },
+        Op::Await {
+            condition: serde_json::Value::Null,
+            what,
+            asks,
+            progress: Vec::new(),
+            limit,
+            retry: None,
+        },
     )
 }
 

@@ -83,7 +83,10 @@ pub fn until_ready(host: &Host) -> Step {
 fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
     let condition = condition.into();
     let what = what.to_owned();
-    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT })
+    Step::on(
+        host,
+        Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
+    )
 }
 
 /// Returns true if a step is one of this module's waits.

@@ -11,6 +11,7 @@ mod destruction;
 mod existing_files;
 mod involvement;
 mod lost_hosts;
+mod machine_turns;
 mod machines;
 mod member_data;
 mod member_inputs;
@@ -41,6 +42,7 @@ use crate::evaluation::{
     visible,
 };
 use crate::observed::Observed;
+use crate::provider::machines::{MachineTurn, Protection};
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::scope::HeldBack;
 use crate::scope::{Desired, Extent, Goal, PlanOptions, Targeting};
@@ -80,6 +82,10 @@ pub struct Planning {
     pub member_actions: Vec<MemberAction>,
     /// The hosts that the plan gives up, by address. Apply records them first.
     pub lost_hosts: BTreeMap<Text, LostHost>,
+    /// The jobs that disrupt machines, in the order that the provider prefers.
+    pub machine_turns: Vec<MachineTurn>,
+    /// What the provider needs to know about those machines.
+    pub survey_request: Option<serde_json::Value>,
 }
 
 /// The inputs needed to replan an object once more values are known.
@@ -95,6 +101,8 @@ pub struct Source {
     pub recorded: Option<Configured>,
     /// The existing member that reads what the change writes or removes.
     pub reader: Option<Reader>,
+    /// The steps that were added to the change because it disrupts a machine.
+    pub protections: Vec<Protection>,
     /// The indices of the changes that must succeed first, although no reference says so.
     pub waits_for: Vec<usize>,
 }
@@ -389,6 +397,7 @@ impl<'a> Planner<'a> {
         self.create_relocated_first();
         self.remove_filters_first();
         self.protect_member_inputs();
+        let machines = self.protect_machines();
         self.annotate(&tables);
         crate::plan::path_conflicts::check(&self.plan, &self.inputs.registry, diagnostics);
         diagnostics.reported()?;
@@ -408,7 +417,15 @@ impl<'a> Planner<'a> {
             assumed,
             member_actions,
             lost_hosts,
+            machine_turns: machines.turns,
+            survey_request: machines.survey_request,
         };
+        // A plan that cannot be scheduled is never applied, and the caller reports why.
+        if !machines.disruptions.is_empty()
+            && let Ok(schedule) = super::schedule(&planning, config_graph, &inputs.config, recorded)
+        {
+            planning.plan.disruptions = machine_turns::in_order(machines.disruptions, &schedule);
+        }
         let scope = Scope {
             inputs,
             config_graph,

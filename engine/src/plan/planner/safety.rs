@@ -13,9 +13,7 @@ use crate::advice::help;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::Inputs;
-use crate::plan::{
-    Change, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, schedule,
-};
+use crate::plan::{Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, schedule};
 use crate::quorum::{ObservedCluster, ProbeResult};
 use crate::scope::Targeting;
 use crate::state::State;
@@ -132,15 +130,10 @@ fn distinct(clusters: &ClustersByMember) -> Vec<Arc<ObservedCluster>> {
 impl<'a> ScheduledObject<'a> {
     fn planned(index: usize, object: &'a PlannedObject) -> Self {
         let change = &object.change;
-        let destroy = match change {
-            Change::Replace { destroy, .. } => Some((Job::Remove(index), &**destroy)),
-            Change::Delete { steps, .. } => Some((Job::Object(index), &**steps)),
-            _ => None,
-        };
         let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
         Self {
             after: change.after(),
-            destroy: destroy.filter(|(_, steps)| !steps.is_empty()),
+            destroy: change.destroy_job(index),
             apply: apply.filter(|(_, steps)| !steps.is_empty()),
             member_changes: change.member_changes(),
             is_planned: true,

@@ -350,6 +350,7 @@ mod tests {
                 asks,
                 progress: Vec::new(),
                 limit: Duration::ZERO,
+                retry: None,
             }
         };
         let all = [call("a"), call("b"), wait("a", "a"), wait("b", "a"), wait("a", "b")];

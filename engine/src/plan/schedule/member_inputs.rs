@@ -190,7 +190,7 @@ impl Scheduler<'_> {
     }
 
     /// Returns the jobs that wait for a job, directly or through any jobs but the `skipped` ones.
-    fn waiting_for(&self, job: usize, skipped: &[usize]) -> BTreeSet<usize> {
+    pub(super) fn waiting_for(&self, job: usize, skipped: &[usize]) -> BTreeSet<usize> {
         let mut found = BTreeSet::new();
         let mut queue = vec![job];
         while let Some(job) = queue.pop() {

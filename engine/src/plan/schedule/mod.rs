@@ -3,6 +3,7 @@
 //! References determine the order, so module authors do not number their steps. The submodules add
 //! the orders that no reference expresses.
 
+mod machines;
 mod member_inputs;
 mod members;
 mod removals;
@@ -72,9 +73,10 @@ pub fn schedule(
     scheduler.stop_before_bootstrap();
     scheduler.initial_members_first();
     scheduler.one_replica_at_a_time();
-    // These two give way to the edges that exist by now, so they come last.
+    // These give way to the edges that exist by now, so they come last.
     scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);
+    scheduler.one_machine_at_a_time();
     match scheduler.graph.order() {
         Ok(_) => Ok(Schedule { graph: scheduler.graph }),
         Err(cycle) => Err(scheduler.cycle_error(&cycle)),

@@ -22,7 +22,7 @@ pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
     let condition = CONDITION.into();
     let what = "etcd reports no Kubernetes cluster".to_owned();
     let limit = Duration::from_secs(60);
-    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit })
+    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None })
 }
 
 /// Evaluates the [`gate`]. The read is linearizable, so one response is enough.

@@ -48,7 +48,17 @@ pub(super) enum OnCrash {
 }
 
 fn wait(host: &Host, awaited: Awaited, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
-    Step::on(host, Op::Await { condition: json!(awaited), what, asks, progress: Vec::new(), limit })
+    Step::on(
+        host,
+        Op::Await {
+            condition: json!(awaited),
+            what,
+            asks,
+            progress: Vec::new(),
+            limit,
+            retry: None,
+        },
+    )
 }
 
 /// Fails unless kubeadm has set up the host.

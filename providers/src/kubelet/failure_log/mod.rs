@@ -272,6 +272,7 @@ mod tests {
             asks,
             progress: Vec::new(),
             limit,
+            retry: None,
         });
         explained(WaitStatus::Pending("no answer".to_owned()), &step, &[Reply::Absent, log])
     }

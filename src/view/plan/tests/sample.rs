@@ -176,6 +176,7 @@ pub fn wait(host: &str, what: &str) -> Step {
             what: what.into(),
             asks: vec![],
             limit: Duration::from_secs(120),
+            retry: None,
         },
     )
 }

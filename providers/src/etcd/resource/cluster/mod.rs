@@ -469,7 +469,8 @@ fn wait(
         Some(activity::asks(&member.host, &data_dir, member.health_url.as_deref(), []))
     });
     let progress = progress.collect();
-    (!asks.is_empty()).then(|| Step::local(Op::Await { condition, what, asks, progress, limit }))
+    (!asks.is_empty())
+        .then(|| Step::local(Op::Await { condition, what, asks, progress, limit, retry: None }))
 }
 
 /// Probes the next member's peer URL from each member's host. etcd itself takes half a minute to

@@ -1,0 +1,83 @@
+//! Lets the provider protect the changes that disrupt a machine. See [`crate::provider::machines`].
+
+use rustc_hash::FxHashMap;
+
+use super::Planner;
+use crate::plan::{Change, Job, ReplaceOrder, Schedule};
+use crate::provider::machines::{
+    Disruption, MachineRollout, ObjectChange, PlannedChanges, Protection,
+};
+
+impl Planner<'_> {
+    /// Adds the protections and the warnings to the plan, and returns the rest of the rollout.
+    pub(super) fn protect_machines(&mut self) -> MachineRollout {
+        let registry = &self.inputs.registry;
+        let Some(machines) = &registry.machines else { return MachineRollout::default() };
+        if self.plan.keeps_objects_and_outputs() {
+            return MachineRollout::default();
+        }
+        let state = self.state;
+        let mut rollout = machines.rollout(&PlannedChanges {
+            objects: (0..self.plan.objects.len()).map(|index| self.object_change(index)).collect(),
+            stored: &|kinds: &[&str]| state.objects_of(kinds, registry),
+            unusable: self.observed.failed.keys().chain(&self.observed.excluded).collect(),
+            is_part_of_restore: self.options.is_part_of_restore,
+            survey: self.observed.survey.as_ref(),
+        });
+        for (job, protection) in std::mem::take(&mut rollout.protections) {
+            self.add_protection(job, protection);
+        }
+        self.plan.warnings.append(&mut rollout.warnings);
+        rollout
+    }
+
+    fn object_change(&self, index: usize) -> ObjectChange<'_> {
+        let object = &self.plan.objects[index];
+        let change = &object.change;
+        let stored = self.stored.get(&object.addr);
+        ObjectChange {
+            addr: &object.addr,
+            before: change.before(),
+            after: change.after(),
+            apply: change.planned().map(|planned| (Job::Object(index), planned)),
+            destroy: change.destroy_job(index),
+            is_created_first: matches!(
+                change,
+                Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. }
+            ),
+            is_unfinished: stored.is_some_and(|stored| stored.status.is_in_flight()),
+            depends_on: &self.sources[index].depends_on,
+        }
+    }
+
+    fn add_protection(&mut self, job: Job, protection: Protection) {
+        let (Job::Object(index) | Job::Remove(index)) = job else { return };
+        match (job, &mut self.plan.objects[index].change) {
+            (Job::Remove(_), Change::Replace { destroy: steps, .. })
+            | (_, Change::Delete { steps, .. }) => {
+                protection.surround(steps);
+            }
+            (
+                _,
+                Change::Create { planned }
+                | Change::Update { planned, .. }
+                | Change::Replace { planned, .. },
+            ) => {
+                protection.protect(planned);
+                self.sources[index].protections.push(protection);
+            }
+            (_, Change::NoOp { .. } | Change::Read { .. } | Change::Forget { .. }) => {}
+        }
+    }
+}
+
+/// Sorts disruptions into the order in which their jobs run.
+pub(super) fn in_order(
+    mut disruptions: Vec<(Job, Disruption)>,
+    Schedule { graph }: &Schedule,
+) -> Vec<Disruption> {
+    let jobs = graph.order().unwrap_or_default().into_iter().map(|node| *graph.get(node));
+    let positions: FxHashMap<Job, usize> = jobs.zip(0..).collect();
+    disruptions.sort_by_key(|(job, _)| positions.get(job).copied());
+    disruptions.into_iter().map(|(_, disruption)| disruption).collect()
+}

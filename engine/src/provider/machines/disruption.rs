@@ -1,0 +1,121 @@
+//! What a machine's turn means for the operator, as data for the summary.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::addr::InstanceAddr;
+
+/// What happens to one machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Disruption {
+    /// The object whose change causes it, and then the files that it loads. Empty outside a plan.
+    pub objects: Vec<InstanceAddr>,
+    /// The name of the Kubernetes cluster, or `None` if the machine is not a node.
+    pub cluster: Option<String>,
+    /// The name of the node, or else of the host.
+    pub name: String,
+    /// The change.
+    pub action: MachineAction,
+    /// What happens to its pods first.
+    pub drain: Drain,
+    /// True if it stops an API server that no other one stands in for.
+    pub is_api_down: bool,
+    /// What is permanently deleted with its pods, one line for each kind.
+    pub lost: Vec<String>,
+}
+
+/// The change of a machine.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum MachineAction {
+    /// These programs restart, such as `kubelet`.
+    Restart(Vec<String>),
+    /// The machine reboots.
+    Reboot,
+    /// The node leaves its cluster.
+    Remove,
+}
+
+/// Whether a node is drained.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Drain {
+    /// Its pods keep running.
+    NotNeeded,
+    /// Its pods are evicted.
+    Planned {
+        /// Their number, unless they could not be listed.
+        pods: Option<usize>,
+        /// What prevents evictions at the time of the plan, each as a clause.
+        blockers: Vec<String>,
+    },
+    /// Its pods stop without an eviction.
+    Skipped(NoDrain),
+}
+
+/// Why a node is not drained although its pods stop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NoDrain {
+    /// Its host or its kubelet is gone, so no eviction would complete.
+    Lost,
+    /// Its pods have nowhere to go.
+    OnlySchedulable,
+    /// Evictions are requests to the API.
+    NoApiServer,
+    /// The cluster has no Node object for it.
+    NotRegistered,
+}
+
+impl fmt::Display for NoDrain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            NoDrain::Lost => "the node is lost",
+            NoDrain::OnlySchedulable => "no other node is schedulable",
+            NoDrain::NoApiServer => "no API server is ready",
+            NoDrain::NotRegistered => "it has no Node object",
+        })
+    }
+}
+
+impl Disruption {
+    /// Returns a change that drains nothing and loses nothing, on a machine that is not a node.
+    pub fn new(name: impl Into<String>, action: MachineAction) -> Disruption {
+        Disruption {
+            objects: Vec::new(),
+            cluster: None,
+            name: name.into(),
+            action,
+            drain: Drain::NotNeeded,
+            is_api_down: false,
+            lost: Vec::new(),
+        }
+    }
+
+    /// Describes it in one line: `worker0 is drained (3 pods) and reboots`.
+    pub fn description(&self) -> String {
+        let name = &self.name;
+        let action = match &self.action {
+            MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
+            MachineAction::Reboot => "reboots".to_owned(),
+            MachineAction::Remove => "leaves".to_owned(),
+        };
+        match &self.drain {
+            Drain::NotNeeded => format!("{name} {action}"),
+            Drain::Planned { pods: None, .. } => format!("{name} is drained and {action}"),
+            Drain::Planned { pods: Some(1), .. } => {
+                format!("{name} is drained (1 pod) and {action}")
+            }
+            Drain::Planned { pods: Some(pods), .. } => {
+                format!("{name} is drained ({pods} pods) and {action}")
+            }
+            Drain::Skipped(why) => format!("{name} {action} without a drain: {why}"),
+        }
+    }
+
+    /// Returns what would keep its drain waiting.
+    pub fn blockers(&self) -> &[String] {
+        match &self.drain {
+            Drain::Planned { blockers, .. } => blockers,
+            Drain::NotNeeded | Drain::Skipped(_) => &[],
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! How a provider protects the changes that disrupt a whole machine.
+//!
+//! The service of a container runtime does not know that its host is a node, and a node that leaves
+//! does not know which others stay. So, as for the inputs of a member, the provider adds steps to
+//! such changes once all objects are planned, and the scheduler runs them one machine at a time.
+
+mod disruption;
+
+use std::collections::BTreeSet;
+
+use serde_json::Value as Json;
+
+use super::host_checks::StoredObjects;
+use super::scheduled_plan::Job;
+use super::{Planned, Rollback, WaitStatus};
+use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::diag::Diagnostic;
+use crate::value::Value;
+use crate::world::{Host, Look, Reply, Step};
+
+pub use disruption::{Disruption, Drain, MachineAction, NoDrain};
+
+/// The rolling procedure for machines.
+#[async_trait::async_trait]
+pub trait Machines: Send + Sync {
+    /// Finds the changes that disrupt a machine, and protects them. Must be a pure function.
+    fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout;
+
+    /// Answers [`MachineRollout::survey_request`].
+    async fn survey(&self, look: &dyn Look, request: &Json) -> Json;
+
+    /// Evaluates a wait that a [`Protection`] added. Returns `None` for other steps.
+    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus>;
+}
+
+/// A plan whose objects are all planned.
+pub struct PlannedChanges<'a> {
+    /// The objects that the plan covers, changed or not.
+    pub objects: Vec<ObjectChange<'a>>,
+    /// The objects in the state.
+    pub stored: &'a StoredObjects<'a>,
+    /// The hosts that are unreachable or excluded.
+    pub unusable: BTreeSet<&'a Host>,
+    /// See [`super::PlanRequest::is_part_of_restore`].
+    pub is_part_of_restore: bool,
+    /// The result of [`Machines::survey`]. Without it, the machines are assumed to be healthy.
+    pub survey: Option<&'a Json>,
+}
+
+/// One object of a plan.
+pub struct ObjectChange<'a> {
+    /// The address of the object.
+    pub addr: &'a InstanceAddr,
+    /// The refreshed object, if it exists.
+    pub before: Option<&'a Value>,
+    /// The planned object, unless it is removed.
+    pub after: Option<&'a Value>,
+    /// The job that creates or updates the object.
+    pub apply: Option<(Job, &'a Planned)>,
+    /// The job that destroys the current object, if it has steps.
+    pub destroy: Option<(Job, &'a [Step])>,
+    /// True for a replacement in which `apply` precedes `destroy`.
+    pub is_created_first: bool,
+    /// True if an earlier run left a change of the object unfinished.
+    pub is_unfinished: bool,
+    /// The blocks that it refers to.
+    pub depends_on: &'a BTreeSet<ConfigAddr>,
+}
+
+/// What the rolling procedure adds to a plan.
+#[derive(Default)]
+pub struct MachineRollout {
+    /// The jobs that run one at a time, in this order as far as their dependencies allow.
+    pub turns: Vec<MachineTurn>,
+    /// The steps around those of a job.
+    pub protections: Vec<(Job, Protection)>,
+    /// What each job does to machines.
+    pub disruptions: Vec<(Job, Disruption)>,
+    /// What the protections depend on, if anything. It is opaque to the engine.
+    pub survey_request: Option<Json>,
+    /// Warnings.
+    pub warnings: Vec<Diagnostic>,
+}
+
+/// A job that disrupts a machine.
+#[derive(Clone, Debug)]
+pub struct MachineTurn {
+    /// The job.
+    pub job: Job,
+    /// The jobs that change the files which it loads. They wait for the previous turn too.
+    pub inputs: Vec<Job>,
+    /// The jobs that should finish first, such as the join of a node that takes over its pods.
+    pub follows: Vec<Job>,
+}
+
+/// The steps around a change.
+#[derive(Clone, Debug, Default)]
+pub struct Protection {
+    /// The number of the job's own steps that precede `before`.
+    pub position: usize,
+    /// The gates, the drain and the backups.
+    pub before: Vec<Step>,
+    /// The steps that verify the change.
+    pub checks: Vec<Step>,
+    /// The last steps, which the rollback does not cover.
+    pub cleanup: Vec<Step>,
+    /// The steps that undo the change, if it or a check fails.
+    pub rollback: Option<Vec<Step>>,
+}
+
+impl Protection {
+    /// Adds the steps to those of a job, and returns the rollback.
+    pub(crate) fn surround(&self, steps: &mut Vec<Step>) -> Option<Rollback> {
+        let position = self.position.min(steps.len());
+        steps.splice(position..position, self.before.iter().cloned());
+        steps.extend(self.checks.iter().cloned());
+        let covers = position + self.before.len()..steps.len();
+        steps.extend(self.cleanup.iter().cloned());
+        Some(Rollback { covers, steps: self.rollback.clone()? })
+    }
+
+    /// Adds the steps and the rollback to a creation or an update.
+    pub(crate) fn protect(&self, planned: &mut Planned) {
+        // A rollback that the change has already must keep covering the same steps.
+        if let Some(Rollback { covers, .. }) = &mut planned.rollback {
+            *covers = covers.start + self.before.len()..covers.end + self.before.len();
+        }
+        if let Some(rollback) = self.surround(&mut planned.steps) {
+            planned.rollback = Some(rollback);
+        }
+    }
+}
