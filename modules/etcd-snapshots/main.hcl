@@ -222,9 +222,15 @@ resource "systemd_service" "timer" {
 # A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
 # Its summary compares `keep` and `keep_days` with their old values.
 locals {
+  reviewed_connection = merge({ client_url = var.client_url, ca_file = var.ca_file, cert_file = var.cert_file, key_file = var.key_file }, { for name in ["user"] : name => var.user if var.user != null })
+
+  # The endpoint is listed with the script, which has no secret. An offline plan takes rclone's
+  # configuration to be unchanged if it lacks the credentials.
+  reviewed_upload = { for name in ["endpoint", "bucket", "prefix", "keep_days", "recipients"] : name => var.s3[name] if var.s3 != null }
+
   review = {
-    "host_file.rclone"  = { for name in ["endpoint", "region"] : name => try(var.s3[name], null) }
-    "host_file.script"  = merge({ binaries_dir = local.binaries_dir, copy = var.copy, directory = var.directory, keep = var.keep }, { for name in ["bucket", "prefix", "keep_days", "recipients"] : name => var.s3[name] if var.s3 != null })
+    "host_file.rclone"  = { region = try(var.s3.region, null) }
+    "host_file.script"  = merge({ for name in ["binaries_dir"] : name => var.binaries_dir if var.image == null }, { copy = var.copy, directory = var.directory, keep = var.keep }, local.reviewed_connection, local.reviewed_upload)
     "host_file.service" = { for image in compact([var.image]) : "image" => image }
     "host_file.timer"   = { schedule = var.schedule }
   }

@@ -28,12 +28,14 @@ pub enum BuiltinBlock {
     S3Configuration,
     /// The timer of the snapshot job, or its unit file.
     SnapshotTimer,
+    /// A block of `host-preparation`, whose whole content comes from the user.
+    HostPreparation,
 }
 
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 10] = [
+const DECLARATIONS: [Declaration; 14] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::CustomBinary, "etcd-systemd", "host_file", "binary"),
@@ -44,6 +46,10 @@ const DECLARATIONS: [Declaration; 10] = [
     (BuiltinBlock::S3Configuration, "etcd-snapshots", "host_file", "rclone"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "host_file", "timer"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "systemd_service", "timer"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "host_kernel", "this"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "host_package", "this"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "host_file", "runtime"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "systemd_service", "runtime"),
 ];
 
 impl BuiltinBlock {

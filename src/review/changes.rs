@@ -9,7 +9,10 @@ use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::etcd::{EtcdRelease, KnownMember};
 use serde::Serialize;
 
+use super::access::is_routine;
+use super::schemas::is_member;
 use super::sections::host_of;
+use super::settings::{Baseline, Comparison, KUBERNETES_DOCUMENTS, text};
 use super::{ca_rotation, folded, grouped};
 use crate::wording::text::{count, some_of};
 use ChangeKind::*;
@@ -53,6 +56,7 @@ type Described = (ChangeKind, String);
 pub fn changes(
     objects: &[&PlannedObject],
     members: &[&PlannedObject],
+    comparisons: &[&Comparison<'_>],
     probed: Option<&ClusterCondition>,
     is_complete: bool,
 ) -> Vec<Change> {
@@ -61,7 +65,7 @@ pub fn changes(
 
     let member_hosts: BTreeSet<&str> =
         members.iter().filter_map(|member| host_of(member)).collect();
-    for ((kind, text), hosts) in grouped(changes_by_host(objects, members)) {
+    for ((kind, text), hosts) in grouped(changes_by_host(objects, members, comparisons)) {
         let hosts: BTreeSet<&str> = hosts.into_iter().flatten().collect();
         if hosts.is_empty() || hosts == member_hosts {
             changes.push((kind, text));
@@ -85,17 +89,33 @@ pub fn changes(
 fn changes_by_host<'a>(
     objects: &[&'a PlannedObject],
     members: &[&'a PlannedObject],
+    comparisons: &[&Comparison<'a>],
 ) -> Vec<(Described, Option<&'a str>)> {
     let mut changes = Vec::new();
     // Everything on the host of a member that comes or goes is part of that change.
     let mut joining_or_leaving_hosts = BTreeSet::new();
     for &member in members {
-        for change in of_member(member, objects) {
+        let has_settings = comparisons.iter().any(|comparison| {
+            comparison.object.addr == member.addr && !comparison.settings.is_empty()
+        });
+        for change in of_member(member, objects, has_settings) {
             changes.push((change, host_of(member)));
         }
         if joins(member) || is_removed(member) {
             joining_or_leaving_hosts.insert(host_of(member));
         }
+    }
+    for comparison in comparisons {
+        let host = host_of(comparison.object);
+        if matches!(comparison.baseline, Baseline::Defaults) {
+            // Of the objects that have no old values, only a job for existing members has news.
+            if !is_in_snapshot_job(&comparison.object.addr)
+                || joining_or_leaving_hosts.contains(&host)
+            {
+                continue;
+            }
+        }
+        changes.extend(of_settings(comparison).into_iter().map(|change| (change, host)));
     }
     for &object in objects {
         let host = host_of(object);
@@ -119,9 +139,38 @@ fn reverts_drift(object: &PlannedObject) -> bool {
         && &*object.addr.block.kind != "etcd_cluster"
 }
 
-/// Returns a string attribute, unless it is sensitive.
-fn text<'v>(object: &'v Value, name: &str) -> Option<&'v str> {
-    object.attr(name).filter(|value| !value.is_sensitive() && !object.is_sensitive())?.as_str()
+/// Describes the settings of existing objects that belong to no cluster, with their values.
+pub fn settings_outside_clusters(comparisons: &[&Comparison<'_>]) -> Vec<String> {
+    let existing = comparisons.iter().filter(|comparison| comparison.old().is_some());
+    let lines: BTreeSet<Described> =
+        existing.flat_map(|comparison| of_settings(comparison)).collect();
+    lines.into_iter().map(|(_, line)| line).collect()
+}
+
+/// Describes each changed setting of an object with its old and new value.
+fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
+    let addr = &comparison.object.addr;
+    if comparison.after().is_none() {
+        return Vec::new();
+    }
+    let settings = comparison.settings.iter();
+    // A member lists all its settings, because they are why it restarts.
+    if is_member(addr) {
+        return settings.map(|setting| (Reconfigure, format!("Change {setting}"))).collect();
+    }
+    let (kind, owner) = match comparison.kind() {
+        _ if !comparison.is_generated => (Other, format!("{},", addr.config())),
+        _ if is_in_snapshot_job(addr) => (Snapshots, "the snapshot job's".to_owned()),
+        "pki_certificate" => (Certificates, "the certificates'".to_owned()),
+        "kubelet_dropin" => (Reconfigure, "the kubelet's".to_owned()),
+        _ => (Other, format!("{},", addr.block)),
+    };
+    // The field `Access` has the other settings, and the lines for Kubernetes have its documents.
+    settings
+        .filter(|setting| is_routine(comparison, setting))
+        .filter(|setting| !KUBERNETES_DOCUMENTS.contains(&setting.attribute.as_str()))
+        .map(|setting| (kind, format!("Change {owner} {setting}")))
+        .collect()
 }
 
 fn release(member: &PlannedObject, value: &Value) -> Option<EtcdRelease> {
@@ -225,44 +274,40 @@ fn stop_managing(members: &[&PlannedObject]) -> Option<Described> {
     Some((StopManaging, text))
 }
 
-/// Describes the changes to a member that stays.
-fn of_member(member: &PlannedObject, objects: &[&PlannedObject]) -> Vec<Described> {
+/// Describes the changes to a member that stays, except for its settings.
+fn of_member(
+    member: &PlannedObject,
+    objects: &[&PlannedObject],
+    has_settings: bool,
+) -> Vec<Described> {
     let Some(old) = member.change.before() else { return Vec::new() };
     let Some(new) = member.change.after() else { return Vec::new() };
     let mut changes = Vec::new();
     for step in ca_rotation::steps(old, new, objects) {
         changes.push((RotateCa, step));
     }
-    let version_change = version_change(member, old, new);
-    let has_new_version = version_change.is_some();
-    changes.extend(version_change);
-
-    // Leave out the settings that a change of the version or a CA rotation describes.
-    let mut settings = folded::changed_settings(member);
-    settings.retain(|name| match &**name {
-        "binary" | "binary_sha256" | "image" | "version" => !has_new_version,
-        "trusted_cas" | "peer_ca_certificate_pem" => false,
-        _ => true,
-    });
+    changes.extend(version_change(member));
     let has_turn_without_join = !joins(member) && !member.change.member_changes().is_empty();
-    if !settings.is_empty() {
-        changes.push((Reconfigure, format!("Change {}", some_of(settings))));
-    } else if changes.is_empty() && has_turn_without_join {
+    if changes.is_empty() && !has_settings && has_turn_without_join {
         changes.push((Reconfigure, "Start etcd with its configured settings".to_owned()));
     }
     changes
 }
 
-/// Describes an upgrade or a downgrade, if both releases are known.
-fn version_change(member: &PlannedObject, old: &Value, new: &Value) -> Option<Described> {
-    let from = release(member, old)?;
-    let to = release(member, new)?;
+/// Returns the old and the new release of a member, if both are known and they differ.
+pub fn releases(member: &PlannedObject) -> Option<(EtcdRelease, EtcdRelease)> {
+    let from = release(member, member.change.before()?)?;
+    let to = release(member, member.change.after()?)?;
+    (from != to).then_some((from, to))
+}
+
+/// Describes an upgrade or a downgrade.
+fn version_change(member: &PlannedObject) -> Option<Described> {
+    let (from, to) = releases(member)?;
     if from < to {
         Some((Upgrade, format!("Upgrade etcd from {from} to {to}")))
-    } else if from > to {
-        Some((Downgrade, format!("Downgrade etcd from {from} to {to}")))
     } else {
-        None
+        Some((Downgrade, format!("Downgrade etcd from {from} to {to}")))
     }
 }
 
@@ -294,17 +339,17 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
 
 /// Describes a change of the bucket to which an `etcd_cluster` uploads its snapshots.
 fn uploads(before: Option<&Value>, after: &Value) -> Option<Described> {
-    let old = before.and_then(upload_settings);
-    let new = upload_settings(after);
-    if old == new {
+    let new = upload_url(after);
+    if before.and_then(upload_url) == new {
         return None;
     }
-    let Some(s3) = new else { return Some((Snapshots, "Stop uploading snapshots".to_owned())) };
-    let bucket = text(s3, "bucket").unwrap_or("…");
-    let prefix = text(s3, "prefix").unwrap_or("…");
-    Some((Snapshots, format!("Upload encrypted snapshots to s3://{bucket}/{prefix}")))
+    let Some(url) = new else { return Some((Snapshots, "Stop uploading snapshots".to_owned())) };
+    Some((Snapshots, format!("Upload encrypted snapshots to {url}")))
 }
 
-fn upload_settings(cluster: &Value) -> Option<&Value> {
-    cluster.attr("snapshots_s3").filter(|s3| !s3.is_null())
+fn upload_url(cluster: &Value) -> Option<String> {
+    let s3 = cluster.attr("snapshots_s3").filter(|s3| !s3.is_null())?;
+    let bucket = text(s3, "bucket").unwrap_or("…");
+    let prefix = text(s3, "prefix").unwrap_or("…");
+    Some(format!("s3://{bucket}/{prefix}"))
 }

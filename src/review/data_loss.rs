@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::world::{Host, Op};
+use quorate_engine::world::{Host, Op, Step};
 use serde_json::Value as Json;
 
 use super::SealedKeys;
 use super::sections::host_of;
+use super::settings::text;
 use crate::wording::text::some_of;
 
 /// Lists the directory trees, the snapshots and the keys that the plan permanently deletes.
 pub fn deleted(plan: &Plan) -> Vec<Help> {
-    let trees = on_hosts(plan, |op| match op {
+    let trees = on_hosts(plan, |_, step| match &step.op {
         Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
         _ => None,
     });
@@ -59,15 +60,34 @@ fn pruned_snapshots(plan: &Plan) -> Vec<String> {
 
 /// Lists the data that the plan renames.
 pub fn set_aside(plan: &Plan) -> Vec<String> {
-    on_hosts(plan, |op| match op {
-        Op::SetAside { path, .. } => Some(format!("{path} is renamed, not deleted,")),
-        _ => None,
+    on_hosts(plan, |member, step| {
+        let Op::SetAside { path, .. } = &step.op else { return None };
+        // The step is also planned for a blank host, where etcd can create the directory meanwhile.
+        match has_data(member, step, path) {
+            Some(true) => Some(format!("{path} is renamed, not deleted,")),
+            Some(false) => None,
+            None => Some(format!("Any data in {path} is renamed, not deleted,")),
+        }
     })
 }
 
-fn on_hosts(plan: &Plan, describe: fn(&Op) -> Option<String>) -> Vec<String> {
-    let steps = plan.objects.iter().flat_map(|object| object.change.steps());
-    let all = super::grouped(steps.filter_map(|step| describe(&step.op).zip(step.host.as_ref())));
+/// Returns whether `path` exists on the step's host, or `None` if the plan does not record that.
+fn has_data(member: &PlannedObject, step: &Step, path: &str) -> Option<bool> {
+    let before = member.change.before()?;
+    if Host::of_object(before) != step.host {
+        return None;
+    }
+    if path.strip_suffix("/member")? != text(before, "data_dir")? {
+        return None;
+    }
+    Some(text(before, "data")? == "present")
+}
+
+fn on_hosts(plan: &Plan, describe: fn(&PlannedObject, &Step) -> Option<String>) -> Vec<String> {
+    let all = super::grouped(plan.objects.iter().flat_map(|object| {
+        let steps = object.change.steps().into_iter();
+        steps.filter_map(move |step| describe(object, step).zip(step.host.as_ref()))
+    }));
     let describe = |(what, mut hosts): (String, Vec<_>)| {
         // Several steps may do the same on one host.
         let mut seen = BTreeSet::new();

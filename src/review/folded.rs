@@ -8,7 +8,6 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::plan::{Action, Cause, Drift, Plan, PlannedObject};
-use quorate_engine::provider::schema::Role;
 use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 
@@ -16,7 +15,6 @@ use super::attributes::is_hidden;
 use super::object_diff::mark;
 use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
-use super::schemas::attr;
 use super::sections::{host_label, host_of, is_state_only};
 use super::value::{Position, connection, is_multi_line, one_line};
 use super::value_diff::{names, push_difference};
@@ -27,10 +25,11 @@ use crate::wording::text::{listed, some_of};
 const WIRING: [&str; 5] = ["ca", "ca_certificate_pem", "cluster", "endpoints", "restart_on"];
 
 /// The same for new objects. A later change of these attributes is shown.
-const WIRING_OF_NEW: [&str; 11] = [
+const WIRING_OF_NEW: [&str; 12] = [
     "address",
     "ca_file",
     "cert_file",
+    "client_url",
     "firewall",
     "key_file",
     "name",
@@ -196,7 +195,7 @@ fn review_rows(plan: &Plan, object: &PlannedObject, review: &Value) -> Vec<Row> 
     let mut short = Vec::new();
     let mut long = Vec::new();
     for (name, value) in review.entries().into_iter().flatten() {
-        if shown.contains(name) {
+        if shown.contains(name) || WIRING_OF_NEW.contains(&&**name) {
             continue;
         }
         let value = value.clone().sensitive_if(review.is_sensitive());
@@ -247,32 +246,4 @@ pub fn flat_diff(
         lines.push(vec![Row::new(level, row.mark, format!("{path}: {}", text.trim_start()))]);
     }
     if lines.is_empty() { vec![rows] } else { lines }
-}
-
-/// Names the configured attributes of an existing object that change, or the keys within a map.
-pub fn changed_settings(object: &PlannedObject) -> Vec<String> {
-    let mut settings = Vec::new();
-    for (name, old, new) in differing(object.change.before(), object.change.after()) {
-        let is_configured =
-            attr(&object.addr.block.kind, name).is_some_and(|attr| attr.role != Role::Computed);
-        if name == "extra_args" && old.into_iter().chain(new).all(has_visible_keys) {
-            settings.extend(differing(old, new).map(|(flag, ..)| format!("--{flag}")));
-        } else if is_configured && !WIRING.contains(&name) {
-            settings.push(name.to_owned());
-        }
-    }
-    settings
-}
-
-/// Returns each key whose value differs between two maps or objects, with its old and new value.
-fn differing<'v>(
-    before: Option<&'v Value>,
-    after: Option<&'v Value>,
-) -> impl Iterator<Item = (&'v str, Option<&'v Value>, Option<&'v Value>)> {
-    let entries = names([before, after]).into_iter().map(move |name| {
-        let old = before.and_then(|before| before.attr(name));
-        let new = after.and_then(|after| after.attr(name));
-        (&**name, old, new)
-    });
-    entries.filter(|(_, old, new)| old != new)
 }

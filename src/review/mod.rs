@@ -1,6 +1,7 @@
 //! A format-independent model of a rendered plan: rows with a kind and a symbol. The terminal,
 //! Markdown and HTML views only draw these rows.
 
+mod access;
 mod action;
 mod attributes;
 pub mod ca_rotation;
@@ -22,12 +23,14 @@ mod row;
 mod schemas;
 mod sealed_keys;
 mod sections;
+mod settings;
 mod summary;
 mod text_diff;
 mod unreached;
 mod value;
 mod value_diff;
 
+pub use access::{Access, AccessKind, Effect};
 pub use folded::is_folded;
 pub use headline::{counts, counts_done, no_changes_sentence, plan_counts};
 pub use object_diff::{Object, drift, drift_title, mark, outputs, step_line, title};

@@ -1,19 +1,23 @@
 //! Describes a change of the people and jobs that can decrypt the state.
 
-use quorate_engine::state::RecipientChange;
+use quorate_engine::plan::Plan;
 
-/// Returns the lines of the summary's field `Recipients`.
-pub fn lines(change: &RecipientChange) -> Vec<String> {
-    let mut lines = Vec::new();
-    for (title, recipients) in [("Add:", &change.added), ("Remove:", &change.removed)] {
-        if !recipients.is_empty() {
-            lines.push(title.to_owned());
-        }
-        // A key fills a line of the summary in a terminal of 80 columns.
-        lines.extend(recipients.iter().map(|recipient| format!("  {recipient}")));
+use super::Access;
+use super::AccessKind::StateRecipient;
+
+/// Lists the recipients that gain or lose access to the state.
+pub fn access(plan: &Plan) -> Vec<Access> {
+    let Some(change) = &plan.recipients else { return Vec::new() };
+    let mut all = Vec::new();
+    for recipient in &change.added {
+        all.push(Access::grant(
+            StateRecipient,
+            format!("The state can be decrypted by {recipient}"),
+        ));
     }
-    if !change.removed.is_empty() {
-        lines.push("A removed recipient keeps the CA key until you rotate the CA".to_owned());
+    for recipient in &change.removed {
+        let description = format!("{recipient} keeps the CA key until you rotate the CA");
+        all.push(Access::revoke(StateRecipient, description));
     }
-    lines
+    all
 }

@@ -14,14 +14,15 @@ use quorate_engine::world::Host;
 use quorate_operations::clients::locked_out;
 use serde::Serialize;
 
-use super::changes::{Change, ChangeKind, changes};
+use super::changes::{Change, ChangeKind, changes, settings_outside_clusters};
 use super::offline::Offline;
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
+use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
-    SealedKeys, ca_rotation, data_loss, earlier_data, folded, grouped, held_back, kubernetes,
-    new_quorate, recipients,
+    Access, SealedKeys, access, ca_rotation, data_loss, earlier_data, folded, grouped, held_back,
+    kubernetes, new_quorate,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -44,6 +45,7 @@ pub struct Summary {
     safeguards: Vec<String>,
     warnings: Vec<String>,
     held_back: Vec<String>,
+    access: Vec<Access>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     locked_out: Vec<String>,
     set_aside: Vec<String>,
@@ -99,16 +101,24 @@ impl Summary {
         if !held_back.is_empty() && plan.conditions.values().any(lacks_quorum) {
             held_back.push(REMOVAL_NEEDS_QUORUM.to_owned());
         }
+        let comparisons = Comparison::all(plan);
+        let outside: Vec<&Comparison<'_>> = comparisons
+            .iter()
+            .filter(|comparison| !modules.iter().any(|module| is_in(comparison.object, module)))
+            .collect();
+        let mut other_changes = other_changes(plan, &modules);
+        other_changes.extend(settings_outside_clusters(&outside));
         Summary {
             clusters: modules
                 .iter()
-                .filter_map(|module| ClusterSummary::of(plan, module))
+                .filter_map(|module| ClusterSummary::of(plan, module, &comparisons))
                 .collect(),
             kubernetes: plan.control_planes.clone(),
-            other_changes: other_changes(plan, &modules),
+            other_changes,
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
             held_back,
+            access: access::of(plan, &comparisons),
             locked_out: locked_out(plan).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
@@ -119,8 +129,13 @@ impl Summary {
         }
     }
 
+    /// Returns who gains and who loses access, the grants first.
+    pub fn access(&self) -> &[Access] {
+        &self.access
+    }
+
     /// Returns the fields to show, the most important last. There are none if a real plan affects
-    /// no cluster or recipient, deletes no data, reaches all hosts and excludes nothing.
+    /// no cluster and no access, deletes no data, reaches all hosts and excludes nothing.
     pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
         let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
         fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
@@ -139,8 +154,19 @@ impl Summary {
         let old_data: Vec<String> = (self.clusters.iter())
             .flat_map(|cluster| earlier_data::lines(&cluster.earlier_data, invocation))
             .collect();
+        let mut access: Vec<String> = self.access.iter().map(Access::line).collect();
+        if !self.locked_out.is_empty() {
+            let advice = help!(
+                "Give each locked-out client a new certificate with `{}`",
+                Quorate::CertIssue
+            );
+            access.push(invocation.text(advice));
+        }
         let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty());
         if has_changes || !self.other_changes.is_empty() {
+            if access.is_empty() {
+                access.push("No change".to_owned());
+            }
             if !old_data.is_empty() {
                 losses.push("The old data is kept, but clients will not see it".to_owned());
             }
@@ -156,8 +182,7 @@ impl Summary {
         }
         fields.extend([
             ("Held back", self.held_back.clone()),
-            ("Recipients", recipients::lines(&self.recipients)),
-            ("Locked out", locked_out_lines(&self.locked_out, invocation)),
+            ("Access", access),
             ("Set aside", self.set_aside.clone()),
             ("Old data", old_data),
             ("Data loss", losses),
@@ -169,7 +194,11 @@ impl Summary {
 
 impl ClusterSummary {
     /// Summarizes the cluster of a module, unless there is nothing to say about it.
-    fn of(plan: &Plan, module: &ModuleInstance) -> Option<ClusterSummary> {
+    fn of(
+        plan: &Plan,
+        module: &ModuleInstance,
+        comparisons: &[Comparison<'_>],
+    ) -> Option<ClusterSummary> {
         let objects: Vec<&PlannedObject> =
             plan.objects.iter().filter(|object| is_in(object, module)).collect();
         let members: Vec<&PlannedObject> =
@@ -180,7 +209,9 @@ impl ClusterSummary {
             plan.rollouts.iter().filter(|rollout| changes_module(plan, rollout, module)).collect();
 
         let is_complete = plan.options.extent == Extent::All && plan.unreached.is_empty();
-        let mut changes = changes(&objects, &members, probed, is_complete);
+        let comparisons: Vec<&Comparison<'_>> =
+            comparisons.iter().filter(|comparison| is_in(comparison.object, module)).collect();
+        let mut changes = changes(&objects, &members, &comparisons, probed, is_complete);
         changes.extend(new_quorate::change(plan, &members));
         let has_change = |kind| changes.iter().any(|change| change.kind == kind);
         let rotates_ca = has_change(ChangeKind::RotateCa);
@@ -300,17 +331,6 @@ fn name_if_left_on_lost_host(member: &PlannedObject) -> Option<&str> {
     before.attr("name")?.as_str()
 }
 
-/// Names every client that loses access, however many there are.
-fn locked_out_lines(clients: &[String], invocation: &Invocation) -> Vec<String> {
-    if clients.is_empty() {
-        return Vec::new();
-    }
-    vec![
-        format!("Clients without a certificate from the new CA: {}", clients.join(", ")),
-        invocation.text(help!("Give each one a new certificate with `{}`", Quorate::CertIssue)),
-    ]
-}
-
 /// Returns the name of the cluster whose members are in this module.
 pub fn cluster_name(module: &ModuleInstance) -> String {
     if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() }
@@ -344,7 +364,10 @@ fn is_in(object: &PlannedObject, module: &ModuleInstance) -> bool {
 fn condition(probed: Option<&ClusterCondition>) -> (String, bool) {
     use ClusterCondition::*;
     let problem = match probed {
-        None => return ("not probed, because no member's host changes".to_owned(), false),
+        // `-target`, `-exclude` or a `removed` block keeps members out of the plan.
+        None => {
+            return ("unknown, because this plan does not manage all members".to_owned(), false);
+        }
         Some(NotBootstrapped) => return ("does not exist yet".to_owned(), false),
         Some(Running(cluster)) => {
             return (rollout::health_of(cluster), cluster.voters_up() < cluster.quorum());

@@ -49,7 +49,7 @@ fn summary_names_the_clients_that_the_last_step_locks_out() {
     let retired = serial(&workspace, "retired/tls.crt");
     configure(&workspace, &format!("{STEP_3}\nrevoked_serials = [{retired:?}]"));
 
-    let line = "Locked out  Clients without a certificate from the new CA: app, web\n";
+    let line = "- Locked out, without a certificate from the new CA: app, web\n";
     for command in ["plan -out=saved", "plan -offline", "show saved"] {
         let printed = succeeds(&workspace, &format!("quorate {command}"));
         assert!(printed.contains(line), "{printed}");

@@ -1,6 +1,6 @@
 //! Finds the objects of built-in modules, whose internals a plan need not show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
 
@@ -44,11 +44,14 @@ fn is_builtin(config: &Config, addr: &InstanceAddr) -> bool {
     caller(config, &module).is_some()
 }
 
-/// Returns the values that were reviewed when the changed objects were last applied.
+/// Returns the values that were reviewed when the changed objects were last applied. A new object
+/// is compared with the other instances of its block, so their values are included.
 pub fn previous_values(plan: &Plan, state: &State) -> BTreeMap<InstanceAddr, BTreeMap<Text, Json>> {
     let mut previous = BTreeMap::new();
-    for addr in plan.builtin.keys() {
-        if let Some(stored) = state.objects.get(addr)
+    let blocks: BTreeSet<_> = plan.builtin.keys().map(InstanceAddr::config).collect();
+    for object in plan.objects.iter().filter(|object| blocks.contains(&object.addr.config())) {
+        let addr = &object.addr;
+        if let Some(stored) = state.objects.get(object.moved_from.as_ref().unwrap_or(addr))
             && !stored.reviewed.is_empty()
         {
             previous.insert(addr.clone(), stored.reviewed.clone());

@@ -420,7 +420,7 @@ pub struct Plan {
     /// The changed objects of built-in modules. Each has the values that its module wants reviewed
     /// instead of its attributes, or null.
     pub builtin: BTreeMap<InstanceAddr, Value>,
-    /// The values that those objects had when they were last applied, without secrets.
+    /// The values that the objects of those blocks had when last applied, without secrets.
     pub previously_reviewed: BTreeMap<InstanceAddr, BTreeMap<Text, serde_json::Value>>,
     /// The steps around all changes.
     pub safeguards: crate::provider::scheduled_plan::Safeguards,

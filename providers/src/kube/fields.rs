@@ -12,7 +12,7 @@ const MAX_SHOWN_LEN: usize = 200;
 ///
 /// An element of a list is known by its `name`, if it has one. So kubeadm's `extraArgs` have the
 /// same paths as a map (v1beta3) and as a list (v1beta4).
-pub(crate) type Fields = BTreeMap<String, String>;
+pub type Fields = BTreeMap<String, String>;
 
 /// Returns the fields of a document.
 pub(crate) fn of(document: &Map<String, Json>) -> Fields {
@@ -21,6 +21,12 @@ pub(crate) fn of(document: &Map<String, Json>) -> Fields {
         add(&mut fields, key, value);
     }
     fields
+}
+
+/// Returns the fields of a YAML document, or `None` if it is not a mapping.
+pub fn of_yaml(text: &str) -> Option<Fields> {
+    let document: Json = serde_saphyr::from_str(text).ok()?;
+    Some(of(document.as_object()?))
 }
 
 /// Returns the fields of a static pod, except for its metadata. The path of a flag is the flag,
@@ -120,7 +126,7 @@ pub(crate) fn describe_change(path: &str, from: &Fields, to: &Fields) -> String 
 
 /// Returns true for an environment variable, in which proxy passwords and cloud credentials are
 /// passed.
-pub(crate) fn may_be_secret(path: &str) -> bool {
+pub fn may_be_secret(path: &str) -> bool {
     path.split('.').any(|key| key == "env" || key == "extraEnvs")
 }
 

@@ -6,7 +6,7 @@
 
 pub(crate) mod duration;
 pub mod encryption;
-pub(crate) mod fields;
+pub mod fields;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub mod pod;

@@ -1,0 +1,80 @@
+//! The machines that get data or keys, and those that no longer do.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::value::Value;
+
+use super::{Access, AccessKind, Effect};
+use crate::review::grouped;
+use crate::review::schemas::is_member;
+use crate::review::settings::{is_member_or_node, previous, text};
+use crate::review::value::connection;
+
+/// Lists the members and nodes that come or go, and any other host that is new to the state.
+pub fn access(plan: &Plan) -> Vec<Access> {
+    let objects = plan.objects.iter().filter(|object| !object.addr.is_on_lost_host());
+    let mut known: BTreeSet<String> =
+        objects.clone().filter_map(previous).flat_map(connections).collect();
+    let is_first_plan = known.is_empty();
+    let mut lines = Vec::new();
+    for object in objects.clone().filter(|object| is_member_or_node(object)) {
+        lines.extend(arrival_or_departure(object));
+        known.extend(object.change.after().into_iter().flat_map(connections));
+    }
+    // A host's name is free to choose, so a new machine can have the name of a trusted one.
+    if !is_first_plan {
+        for host in objects.filter_map(|object| object.change.after()).flat_map(connections) {
+            if known.insert(host.clone()) {
+                lines.push(((Effect::Grant, "Quorate connects to a new host:"), host));
+            }
+        }
+    }
+    let line = |((effect, lead), machines): ((Effect, &str), Vec<String>)| Access {
+        effect,
+        kind: AccessKind::Host,
+        description: format!("{lead} {}", machines.join(", ")),
+    };
+    grouped(lines).into_iter().map(line).collect()
+}
+
+/// Returns the start of a sentence, and the machine that completes it.
+fn arrival_or_departure(object: &PlannedObject) -> Option<((Effect, &'static str), String)> {
+    let (effect, attributes) = match (object.change.action(), previous(object)) {
+        (Action::Create, None) => (Effect::Grant, object.change.after()?),
+        (Action::Delete, Some(old)) => (Effect::Revoke, old),
+        _ => return None,
+    };
+    let is_worker = attributes.attr("control_plane").and_then(Value::as_bool) == Some(false);
+    let lead = match (effect, is_member(&object.addr)) {
+        (Effect::Grant, true) => "All data is stored on",
+        (_, true) => "New data no longer reaches",
+        (Effect::Grant, false) if is_worker => "Pods and their Secrets can be placed on",
+        (Effect::Grant, false) => "The keys of Kubernetes are stored on",
+        (_, false) => "Kubernetes no longer runs on",
+    };
+    Some(((effect, lead), machine(object, attributes)))
+}
+
+/// `infra3 (10.0.0.9)`, with the connection if that leads to another address.
+fn machine(object: &PlannedObject, attributes: &Value) -> String {
+    let name = text(attributes, "name").or(text(attributes, "node_name"));
+    let name = name.map_or_else(|| object.addr.to_string(), str::to_owned);
+    let addresses = ["address", "peer_address", "dns_name", "peer_dns_name"].into_iter();
+    let mut addresses: Vec<String> =
+        addresses.filter_map(|name| text(attributes, name)).map(str::to_owned).collect();
+    if let Some(host) = attributes.attr("host")
+        && let Some(address) = text(host, "address")
+        && !addresses.iter().any(|listed| listed == address)
+    {
+        addresses.extend(connection(host));
+    }
+    format!("{name} ({})", addresses.join(", "))
+}
+
+/// Returns the connections to an object's host, or to each of its members or nodes.
+fn connections(object: &Value) -> Vec<String> {
+    let maps = ["members", "nodes", "control_planes"].into_iter();
+    let nested = maps.filter_map(|name| object.attr(name)?.entries()).flat_map(|map| map.values());
+    nested.chain([object]).filter_map(|owner| connection(owner.attr("host")?)).collect()
+}

@@ -1,0 +1,178 @@
+//! The summary's field `Access`: who or what can newly read, write, decrypt or run something, and
+//! who no longer can.
+//!
+//! The author of a change may want to hide it. So a setting counts as a change of access unless
+//! [`routine`] lists it, and no list of names or addresses is shortened.
+
+mod certificates;
+mod firewall;
+mod hosts;
+mod listeners;
+mod resources;
+mod routine;
+mod sentences;
+
+use std::collections::BTreeSet;
+
+use quorate_engine::plan::Plan;
+use serde::Serialize;
+
+use super::schemas::is_member;
+use super::sections::host_of;
+use super::settings::{Comparison, previous};
+use super::{cluster_name, grouped, recipients};
+
+pub use routine::is_routine;
+
+/// The direction of a change of access.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Effect {
+    /// A person, host or program gains access.
+    Grant,
+    /// Quorate cannot tell the direction, so a reviewer must.
+    Change,
+    /// A person, host or program loses access.
+    Revoke,
+}
+
+/// The means of an access. Policies match on these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccessKind {
+    /// An address on which etcd listens, or which it advertises.
+    Listener,
+    /// The sources that may connect to etcd.
+    Firewall,
+    /// A setting of etcd that is not known to be routine, such as a TLS flag.
+    Authentication,
+    /// A trusted CA.
+    Ca,
+    /// The holder of a certificate, or the names in it.
+    Certificate,
+    /// A revoked certificate.
+    Revocation,
+    /// An age recipient of the state, or what the recipients can decrypt.
+    StateRecipient,
+    /// An age recipient of uploaded snapshots.
+    BackupRecipient,
+    /// A key that signs the state.
+    SigningKey,
+    /// A bucket or directory that receives snapshots.
+    BackupDestination,
+    /// A user or secret of the snapshot job.
+    Credential,
+    /// A command or unit that runs, or the user and environment of etcd.
+    Command,
+    /// The source of an image, binary, package or kernel module.
+    Software,
+    /// A file or directory that the configuration defines itself.
+    File,
+    /// A machine, the connection to it, or its system settings.
+    Host,
+    /// A setting of Kubernetes that is not known to be routine.
+    Kubernetes,
+}
+
+/// One change of access.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct Access {
+    /// The direction.
+    pub effect: Effect,
+    /// The means.
+    pub kind: AccessKind,
+    /// A sentence for people.
+    pub description: String,
+}
+
+impl Access {
+    /// Returns an access that is gained.
+    pub fn grant(kind: AccessKind, description: impl Into<String>) -> Access {
+        Access { effect: Effect::Grant, kind, description: description.into() }
+    }
+
+    /// Returns a change whose direction is not known.
+    pub fn change(kind: AccessKind, description: impl Into<String>) -> Access {
+        Access { effect: Effect::Change, kind, description: description.into() }
+    }
+
+    /// Returns an access that is lost.
+    pub fn revoke(kind: AccessKind, description: impl Into<String>) -> Access {
+        Access { effect: Effect::Revoke, kind, description: description.into() }
+    }
+
+    /// Returns the description after the symbol of its effect.
+    pub fn line(&self) -> String {
+        let symbol = match self.effect {
+            Effect::Grant => '+',
+            Effect::Change => '~',
+            Effect::Revoke => '-',
+        };
+        format!("{symbol} {}", self.description)
+    }
+}
+
+/// Returns a plan's changes of access, the grants first.
+pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
+    let members = plan.objects.iter().filter(|object| is_member(&object.addr));
+    let members = members.filter(|member| member.change.after().is_some());
+    let clusters: BTreeSet<_> = members.clone().map(|member| &member.addr.module).collect();
+    let mut member_hosts: BTreeSet<&str> =
+        members.clone().filter(|member| previous(member).is_some()).filter_map(host_of).collect();
+    if member_hosts.is_empty() {
+        member_hosts = members.filter_map(host_of).collect();
+    }
+
+    let mut found = Vec::new();
+    for comparison in comparisons {
+        let module = &comparison.object.addr.module;
+        let cluster = clusters.iter().rfind(|cluster| module.0.starts_with(&cluster.0));
+        for mut access in of_object(plan, comparison) {
+            if clusters.len() > 1
+                && let Some(cluster) = cluster
+            {
+                access.description = format!("{}: {}", cluster_name(cluster), access.description);
+            }
+            found.push((access, host_of(comparison.object)));
+        }
+    }
+
+    let mut all = recipients::access(plan);
+    all.extend(hosts::access(plan));
+    all.extend(certificates::locked_out_clients(plan));
+    for (mut access, hosts) in grouped(found) {
+        // What an object without a host shares, such as `kubeadm_cluster`, holds for all nodes.
+        let hosts: Option<BTreeSet<&str>> = hosts.into_iter().collect();
+        if let Some(hosts) = hosts.filter(|hosts| *hosts != member_hosts) {
+            access.description += &format!(" (on {})", Vec::from_iter(hosts).join(", "));
+        }
+        all.push(access);
+    }
+    all.sort_by_key(|access| (access.effect, access.kind));
+    all
+}
+
+fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
+    if let Some(whole) = resources::access(comparison) {
+        return vec![whole];
+    }
+    let mut all = listeners::access(comparison);
+    let has_listeners = !all.is_empty();
+    for setting in &comparison.settings {
+        if is_routine(comparison, setting) {
+            continue;
+        }
+        if has_listeners && listeners::covers(setting) {
+            continue;
+        }
+        all.extend(sentences::of(plan, comparison, setting));
+    }
+    if comparison.kind() == "kubeadm_cluster" && comparison.is_new() {
+        let description = "The recipients of the state can decrypt the keys of Kubernetes";
+        all.push(Access::grant(AccessKind::StateRecipient, description));
+    }
+    all.extend(firewall::access(plan, comparison));
+    all.extend(certificates::trusted_cas(comparison));
+    all.extend(certificates::new_holder(plan, comparison));
+    all
+}

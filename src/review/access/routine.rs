@@ -1,0 +1,232 @@
+//! The settings that give nobody access, whatever their value.
+//!
+//! The harmless settings are listed, and not the dangerous ones. An omission, or a flag of a future
+//! release, then costs a reviewer one line instead of hiding an access.
+
+use crate::review::changes::releases;
+use crate::review::schemas::is_member;
+use crate::review::settings::{Baseline, Comparison, Setting};
+
+/// etcd's flags for storage, timing and logging, without the prefix `experimental-`.
+const ETCD_FLAGS: &[&str] = &[
+    "auto-compaction-mode",
+    "auto-compaction-retention",
+    "backend-batch-interval",
+    "backend-batch-limit",
+    "backend-bbolt-freelist-type",
+    "bootstrap-defrag-threshold-megabytes",
+    "compact-hash-check-enabled",
+    "compact-hash-check-time",
+    "compaction-batch-limit",
+    "compaction-sleep-interval",
+    "corrupt-check-time",
+    "downgrade-check-time",
+    "election-timeout",
+    "enable-lease-checkpoint",
+    "enable-lease-checkpoint-persist",
+    "enable-log-rotation",
+    "feature-gates",
+    "grpc-keepalive-interval",
+    "grpc-keepalive-min-time",
+    "grpc-keepalive-timeout",
+    "heartbeat-interval",
+    "initial-corrupt-check",
+    "initial-election-tick-advance",
+    "log-format",
+    "log-level",
+    "log-rotation-config-json",
+    "logger",
+    "max-concurrent-streams",
+    "max-learners",
+    "max-request-bytes",
+    "max-snapshots",
+    "max-txn-ops",
+    "max-wals",
+    "memory-mlock",
+    "metrics",
+    "pre-vote",
+    "quota-backend-bytes",
+    "raft-read-timeout",
+    "raft-write-timeout",
+    "snapshot-catchup-entries",
+    "snapshot-count",
+    "stop-grpc-service-on-defrag",
+    "strict-reconfig-check",
+    "txn-mode-write-with-shared-buffer",
+    "unsafe-no-fsync",
+    "wal-dir",
+    "warning-apply-duration",
+    "warning-unary-request-duration",
+    "watch-progress-notify-interval",
+];
+
+/// The variables that tune the Go runtime.
+const GO_VARIABLES: &[&str] = &["GOGC", "GOMAXPROCS", "GOMEMLIMIT"];
+
+/// A member's attributes. `override_flags` only permits a flag, which is judged itself.
+const MEMBER_ATTRIBUTES: &[&str] = &[
+    "data_dir",
+    "keep_data",
+    "kubernetes_version",
+    "learner",
+    "metrics_port",
+    "override_flags",
+    "pod_name",
+    "query_with_peer_cert",
+    "unit_name",
+    "unit_settings",
+    "version",
+    "wait_timeout",
+];
+
+/// The control plane's flags for capacity, timing and the rotation of logs.
+const KUBERNETES_FLAGS: &[&str] = &[
+    "audit-log-maxage",
+    "audit-log-maxbackup",
+    "audit-log-maxsize",
+    "default-not-ready-toleration-seconds",
+    "default-unreachable-toleration-seconds",
+    "etcd-compaction-interval",
+    "event-ttl",
+    "goaway-chance",
+    "kube-api-burst",
+    "kube-api-qps",
+    "leader-elect-lease-duration",
+    "leader-elect-renew-deadline",
+    "leader-elect-retry-period",
+    "logging-format",
+    "max-mutating-requests-inflight",
+    "max-requests-inflight",
+    "min-request-timeout",
+    "node-monitor-grace-period",
+    "node-monitor-period",
+    "request-timeout",
+    "shutdown-delay-duration",
+    "terminated-pod-gc-threshold",
+    "v",
+    "watch-cache-sizes",
+];
+
+/// The sections of a `KubeletConfiguration` for resources, timing and logs.
+const KUBELET_FIELDS: &[&str] = &[
+    "cgroupDriver",
+    "containerLogMaxFiles",
+    "containerLogMaxSize",
+    "cpuManagerPolicy",
+    "evictionHard",
+    "evictionSoft",
+    "evictionSoftGracePeriod",
+    "failCgroupV1",
+    "failSwapOn",
+    "imageGCHighThresholdPercent",
+    "imageGCLowThresholdPercent",
+    "kubeAPIBurst",
+    "kubeAPIQPS",
+    "kubeReserved",
+    "logging",
+    "maxParallelImagePulls",
+    "maxPods",
+    "memorySwap",
+    "nodeStatusUpdateFrequency",
+    "podPidsLimit",
+    "serializeImagePulls",
+    "shutdownGracePeriod",
+    "shutdownGracePeriodCriticalPods",
+    "systemReserved",
+    "topologyManagerPolicy",
+];
+
+/// The packages that the built-in modules install by default.
+const DEFAULT_PACKAGES: &[&str] = &["age", "etcd-client", "etcd-server", "rclone"];
+
+const OFFICIAL_IMAGES: &str = "registry.k8s.io/etcd";
+const OFFICIAL_RELEASES: &str = "https://github.com/etcd-io/etcd/releases/download";
+
+/// Returns true if a setting does not belong in the field `Access`.
+pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
+    if matches!(comparison.baseline, Baseline::Defaults) && is_module_default(comparison, setting) {
+        return true;
+    }
+    if is_member(&comparison.object.addr) {
+        return is_routine_for_member(comparison, setting);
+    }
+    match (comparison.kind(), setting.attribute.as_str()) {
+        (_, "cluster_configuration") => is_routine_cluster_field(&setting.key),
+        (_, "kubelet_configuration") => {
+            setting.key.split('.').next().is_some_and(|section| KUBELET_FIELDS.contains(&section))
+        }
+        (
+            _,
+            "kubernetes_version" | "keep_existing_config" | "ignore_preflight_errors" | "stacked",
+        )
+        | ("etcd_cluster", _)
+        | ("pki_ca", "common_name" | "labels")
+        | ("pki_ca" | "pki_certificate", "algorithm" | "validity_hours" | "renew_before_hours")
+        | ("host_file", "schedule" | "keep" | "keep_days" | "region" | "overwrite")
+        | ("host_directory", "force")
+        | ("host_package", "versions" | "hold")
+        | ("host_kernel", "name" | "swap")
+        | ("systemd_service", "stop_on_destroy")
+        | ("kubelet_dropin", "cgroup_driver" | "requires_mounts_for")
+        | ("kubelet_dropin", "tolerate_swap" | "tolerate_cgroup_v1") => true,
+        _ => false,
+    }
+}
+
+fn is_routine_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
+    let key = setting.key.as_str();
+    match setting.attribute.as_str() {
+        "extra_args" => ETCD_FLAGS.contains(&key.trim_start_matches("experimental-")),
+        "extra_envs" => GO_VARIABLES.contains(&key),
+        "image" => {
+            let Some((old, new)) = setting.old_text().zip(setting.new_text()) else { return false };
+            if repository(old) != repository(new) {
+                return false;
+            }
+            // Another build of the same version is no upgrade, unless Kubernetes publishes it.
+            repository(new) == OFFICIAL_IMAGES || releases(member.object).is_some()
+        }
+        attribute => MEMBER_ATTRIBUTES.contains(&attribute),
+    }
+}
+
+fn is_routine_cluster_field(path: &str) -> bool {
+    match path.split('.').collect::<Vec<_>>()[..] {
+        [_, "extraArgs", flag] => KUBERNETES_FLAGS.contains(&flag),
+        [_, "extraEnvs", variable] => GO_VARIABLES.contains(&variable),
+        [_, "extraVolumes", _, "pathType"] | ["networking", _] => true,
+        ["clusterName" | "certificateValidityPeriod"] => true,
+        _ => false,
+    }
+}
+
+/// Returns true for what every new cluster or snapshot job of a built-in module has.
+fn is_module_default(comparison: &Comparison<'_>, setting: &Setting) -> bool {
+    if !comparison.is_generated {
+        return false;
+    }
+    let value = setting.new_text().unwrap_or_default();
+    let is_below = |directory: &str| value.starts_with(directory) && !value.contains("..");
+    match setting.name().as_str() {
+        "image" => repository(value) == OFFICIAL_IMAGES,
+        "source" => value == OFFICIAL_RELEASES,
+        "binary" => is_below("/opt/etcd-v"),
+        "directory" => is_below("/var/backups/"),
+        "names" => setting
+            .elements()
+            .is_some_and(|names| names.added.iter().all(|name| DEFAULT_PACKAGES.contains(name))),
+        // The module writes a member's files itself.
+        "ca_file" | "cert_file" | "key_file" => is_member(&comparison.object.addr),
+        "--peer-cert-allowed-hostname" | "control_plane_endpoint" | "cri_socket" => true,
+        _ => false,
+    }
+}
+
+/// Returns an image without its tag and digest. A registry's port also follows a colon.
+fn repository(image: &str) -> &str {
+    let name = image.split_once('@').map_or(image, |(name, _)| name);
+    match name.rsplit_once(':') {
+        Some((repository, tag)) if !tag.contains('/') => repository,
+        _ => name,
+    }
+}

@@ -1,0 +1,123 @@
+//! The differences that only follow from a change that the summary describes elsewhere.
+//!
+//! Whatever is listed here is invisible to a reviewer, so each rule says which line covers it.
+
+use quorate_engine::plan::Plan;
+use quorate_engine::value::Value;
+
+use super::{Comparison, Setting, text};
+use crate::review::changes::releases;
+use crate::review::schemas::is_member;
+
+/// The members and `etcd_cluster` objects after a plan.
+pub struct Members<'p>(Vec<&'p Value>);
+
+impl<'p> Members<'p> {
+    pub fn of(plan: &'p Plan) -> Members<'p> {
+        let objects = plan.objects.iter();
+        let objects = objects
+            .filter(|object| is_member(&object.addr) || &*object.addr.block.kind == "etcd_cluster");
+        Members(objects.filter_map(|object| object.change.after()).collect())
+    }
+
+    fn have(&self, attribute: &str, value: &str) -> bool {
+        self.0.iter().any(|member| text(member, attribute) == Some(value))
+    }
+
+    /// Returns true if an input of a snapshot job only repeats a setting of a member.
+    pub fn explain(&self, input: &Setting) -> bool {
+        let name = input.attribute.as_str();
+        let value = if input.new.is_some() { input.new_text() } else { input.old_text() };
+        let Some(value) = value else { return false };
+        match name {
+            "image" | "client_url" | "ca_file" => self.have(name, value),
+            "cert_file" | "key_file" => {
+                self.have(name, value) || self.have(&format!("peer_{name}"), value)
+            }
+            "binaries_dir" => self.have("binary", &format!("{value}/etcd")),
+            _ => false,
+        }
+    }
+}
+
+/// Returns true if the summary need not list a difference in an attribute.
+pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Members<'_>) -> bool {
+    let has_content = comparison
+        .after()
+        .and_then(|after| after.attr("content"))
+        .is_some_and(|content| !content.is_null());
+    match (comparison.kind(), setting.attribute.as_str()) {
+        // `access::hosts` names each new host, member and node.
+        (_, "host") => comparison.is_new(),
+        ("etcd_cluster", "members") | ("kubeadm_join", "cluster" | "node_name") => true,
+        ("kubeadm_node", "other_api_servers") => true,
+        (_, "nodes" | "control_planes") => {
+            setting.old.is_none() || setting.new.is_none() || !is_node_address(setting)
+        }
+        (_, "endpoints") => setting.elements().is_some_and(|endpoints| {
+            endpoints.added.iter().all(|url| members.have("client_url", url))
+        }),
+        // `access::certificates` compares the bundles, and describes a new certificate as a whole.
+        (_, "ca_certificate_pem" | "peer_ca_certificate_pem" | "etcd_ca_certificate_pem") => true,
+        ("pki_certificate", _) if comparison.is_new() => true,
+        ("pki_ca", "certificate_pem") => setting.new.as_ref().is_some_and(Value::is_unknown),
+        // A built-in module changes the issuer only as a step of a CA rotation.
+        (_, "ca") => comparison.is_generated || !["", "certificate_pem"].contains(&&*setting.key),
+        // These are digests of other settings.
+        ("systemd_service", "restart_on") => true,
+        ("host_file", "sha256") if has_content => true,
+        _ if is_member(&comparison.object.addr) => is_derived_for_member(comparison, setting),
+        _ if comparison.is_generated => is_derived_by_module(comparison, setting),
+        _ => false,
+    }
+}
+
+/// Tells `cp0.address` from `cp0.host.address`, which the node's own objects have too.
+fn is_node_address(setting: &Setting) -> bool {
+    !setting.key.contains(".host.")
+}
+
+fn is_derived_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
+    match setting.attribute.as_str() {
+        // The lines for membership changes, CA rotations and the firewall cover these.
+        "cluster" | "trusted_cas" => true,
+        "firewall" => member.is_generated,
+        "name" | "address" | "peer_address" | "dns_name" | "peer_dns_name" => member.is_new(),
+        // The certificates of an existing member have the same names.
+        "peer_sans" => member.is_generated && !member.is_new(),
+        // The module sets these flags for as long as `revoked_serials` has an entry.
+        "extra_args" if setting.key.ends_with("-crl-file") => {
+            let mut sides = member.old().into_iter().chain(member.after());
+            let revokes =
+                |side: &Value| side.attr("revoked_serials").is_some_and(|list| !list.is_null());
+            member.is_generated && sides.any(revokes)
+        }
+        // The line for an upgrade covers these, unless more than the version number changes. A new
+        // member may have another architecture, and the release's files name their source.
+        "version" => releases(member.object).is_some(),
+        "binary_sha256" => member.is_new() || releases(member.object).is_some(),
+        "image" | "binary" => changes_only_version(member, setting),
+        _ => false,
+    }
+}
+
+fn changes_only_version(member: &Comparison<'_>, setting: &Setting) -> bool {
+    let Some((from, to)) = releases(member.object) else { return false };
+    let Some(old) = setting.old_text() else { return false };
+    let Some((start, end)) = old.rsplit_once(&from.to_string()) else { return false };
+    setting.new_text() == Some(&format!("{start}{to}{end}"))
+}
+
+fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool {
+    match (comparison.kind(), setting.attribute.as_str()) {
+        // The inputs in `local.review` stand for the content, but cannot have a secret.
+        ("host_file", "content") => !setting.is_sensitive(),
+        ("host_file", "source" | "sha256") => true,
+        // The snapshot job and the members have the same values.
+        ("etcd_cluster", "snapshots" | "snapshots_s3") | ("pki_crl", _) => true,
+        ("kubeadm_external_etcd", "member_settings") | ("pki_certificate", "address") => true,
+        // These take the user's inputs as they are. Other new objects only connect the module.
+        ("pki_ca" | "kubeadm_cluster", _) | ("host_package", "names") => false,
+        _ => comparison.is_new(),
+    }
+}
