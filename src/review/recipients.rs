@@ -1,23 +1,91 @@
-//! Describes a change of the people and jobs that can decrypt the state.
+//! Describes who can decrypt and sign the state, and what a removed recipient keeps.
 
-use quorate_engine::plan::Plan;
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::plan::{Plan, StateAccess};
+use quorate_engine::state::RecipientChange;
+use quorate_operations::backup::bucket::Bucket;
+use quorate_providers::kubeadm;
 
-use super::Access;
-use super::AccessKind::StateRecipient;
+use super::{Access, AccessKind};
+use crate::keys::signing::FILE;
 
-/// Lists the recipients that gain or lose access to the state.
+/// Returns the entries of the row `Access` that concern the state.
 pub fn access(plan: &Plan) -> Vec<Access> {
-    let Some(change) = &plan.recipients else { return Vec::new() };
-    let mut all = Vec::new();
-    for recipient in &change.added {
-        all.push(Access::grant(
-            StateRecipient,
-            format!("The state can be decrypted by {recipient}"),
+    let RecipientChange { added, removed } = plan.recipients.clone().unwrap_or_default();
+    let kind = AccessKind::StateRecipient;
+    let mut entries = Vec::new();
+    for recipient in added.union(&plan.state_access.first_recipients) {
+        entries.push(Access::grant(kind, format!("{recipient} can decrypt the state")));
+    }
+    for recipient in &removed {
+        entries.push(Access::revoke(kind, format!("{recipient} can no longer decrypt the state")));
+    }
+    if !removed.is_empty() {
+        // They qualify the removal, so they have its effect and stay next to it.
+        for kept in kept_after_removal(plan) {
+            entries.push(Access::revoke(kind, format!("Removed recipients keep {kept}")));
+        }
+    }
+    entries.extend(signing_keys(&plan.state_access));
+    entries
+}
+
+fn kept_after_removal(plan: &Plan) -> Vec<String> {
+    let StateAccess { exposed_keys, exposed_values, .. } = &plan.state_access;
+    let mut kept: Vec<String> = exposed_keys.iter().map(kept_keys).collect();
+    if !exposed_values.is_empty() {
+        let blocks: Vec<&str> = exposed_values.iter().map(String::as_str).collect();
+        kept.push(format!("the sensitive values in {} until you change them", blocks.join(", ")));
+    }
+    for bucket in plan.objects.iter().filter_map(|object| Bucket::of(object.change.before()?)) {
+        kept.push(format!("the backups in {} that were encrypted for them", bucket.url()));
+    }
+    kept.push("any access to SSH, Git and the backend until you remove it there".to_owned());
+    kept
+}
+
+fn kept_keys(addr: &InstanceAddr) -> String {
+    if *addr.block.kind == *kubeadm::CLUSTER {
+        return format!(
+            "the Kubernetes keys of {addr}, and stay administrators until you replace that cluster"
+        );
+    }
+    format!("the private key of {addr} until you rotate the CA")
+}
+
+/// The keys are not printed. They tell a reviewer nothing, and differ in every cluster.
+fn signing_keys(access: &StateAccess) -> Vec<Access> {
+    let mut lines = Vec::new();
+    if access.new_signing_key.is_some() {
+        lines.push(format!(
+            "Whoever created the new signing key can sign the state. The author of {FILE} must be \
+             a remaining recipient"
         ));
     }
-    for recipient in &change.removed {
-        let description = format!("{recipient} keeps the CA key until you rotate the CA");
-        all.push(Access::revoke(StateRecipient, description));
+    if access.second_signing_key.is_some() {
+        lines.push(format!(
+            "Holders of the second signing key can forge the state, even if they are no longer \
+             recipients, until you drop it from {FILE}"
+        ));
     }
-    all
+    lines.into_iter().map(|line| Access::grant(AccessKind::SigningKey, line)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn removal_names_the_kubernetes_keys() {
+        let removed = ["age1bob".to_owned()].into();
+        let exposed_keys = [serde_json::from_str("\"kubeadm_cluster.this\"").unwrap()].into();
+        let plan = Plan {
+            recipients: Some(RecipientChange { removed, ..RecipientChange::default() }),
+            state_access: StateAccess { exposed_keys, ..StateAccess::default() },
+            ..Plan::default()
+        };
+        let text: String = access(&plan).into_iter().map(|entry| entry.description).collect();
+        assert!(text.contains("keep the Kubernetes keys of kubeadm_cluster.this"), "{text}");
+        assert!(!text.contains("rotate"), "{text}");
+    }
 }

@@ -164,13 +164,13 @@ fn changed_recipients_are_planned_until_the_state_is_resealed() {
     let own = &*own_recipient(&workspace);
     let plan = "quorate plan -detailed-exitcode";
     for command in [APPLY, "quorate state reseal"] {
-        for (recipients, verb) in [(&[own, OTHER][..], "Add:"), (&[own], "Remove:")] {
+        for (recipients, sign) in [(&[own, OTHER][..], '+'), (&[own], '-')] {
             set_recipients(&workspace, recipients);
             let renewed = succeeds(&workspace, &format!("{APPLY} -renew-only"));
             assert!(renewed.contains("Recipients have changed"), "{renewed}");
             refused(&workspace, plan, 2);
             let summary = succeeds(&workspace, "quorate plan");
-            assert!(summary.contains(verb) && summary.contains(OTHER), "{summary}");
+            assert!(summary.contains(&format!("{sign} {OTHER}")), "{summary}");
             succeeds(&workspace, command);
             succeeds(&workspace, plan);
         }
