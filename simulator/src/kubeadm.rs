@@ -88,6 +88,11 @@ impl Config {
         }
         let mut mounts = Vec::new();
         let mut volumes = Vec::new();
+        if section != "scheduler" {
+            let dir = &cluster["certificatesDir"];
+            mounts.push(json!({ "name": "k8s-certs", "mountPath": dir, "readOnly": true }));
+            volumes.push(json!({ "name": "k8s-certs", "hostPath": { "path": dir } }));
+        }
         for volume in list(&cluster[section]["extraVolumes"]) {
             let name = &volume["name"];
             mounts.push(json!({ "name": name, "mountPath": volume["mountPath"] }));

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::pod::flag_in;
+use super::container::Container;
 
 /// The flag of the API server that names the file.
 pub(crate) const FLAG: &str = "encryption-provider-config";
@@ -126,45 +126,17 @@ pub struct Mount {
     pub volume: Option<String>,
 }
 
-/// A `hostPath` volume of an API server.
-pub(crate) struct Volume<'a> {
-    pub name: &'a str,
-    pub host_path: &'a str,
-    pub mount_path: &'a str,
-}
-
 /// Finds the encryption configuration in an API server's manifest.
 pub fn mount_in(manifest: &str) -> Option<Mount> {
-    let pod: Json = serde_saphyr::from_str(manifest).ok()?;
-    let container = &pod["spec"]["containers"][0];
-    let mut words = items(&container["command"]).chain(items(&container["args"]));
-    let inside = words.find_map(|word| flag_in(word.as_str()?, FLAG))?;
-    let volumes = items(&container["volumeMounts"]).filter_map(|mount| {
-        let volume =
-            items(&pod["spec"]["volumes"]).find(|volume| volume["name"] == mount["name"])?;
-        Some(Volume {
-            name: mount["name"].as_str()?,
-            host_path: volume["hostPath"]["path"].as_str()?,
-            mount_path: mount["mountPath"].as_str()?,
-        })
-    });
-    Some(on_host(inside, volumes))
+    mount_of(&Container::first(manifest)?)
 }
 
-/// Resolves a path `inside` a container through the innermost volume that contains it. Without one,
-/// the path stays: kubeadm mounts its own directories at their host paths.
-pub(crate) fn on_host<'a>(inside: &str, volumes: impl Iterator<Item = Volume<'a>>) -> Mount {
-    let containing = volumes.filter_map(|volume| {
-        let rest = inside.strip_prefix(volume.mount_path.trim_end_matches('/'))?;
-        (rest.is_empty() || rest.starts_with('/')).then_some((volume, rest))
-    });
-    match containing.min_by_key(|(_, rest)| rest.len()) {
-        Some((volume, rest)) => Mount {
-            path: format!("{}{rest}", volume.host_path.trim_end_matches('/')),
-            volume: Some(volume.name.to_owned()),
-        },
-        None => Mount { path: inside.to_owned(), volume: None },
-    }
+/// Finds the encryption configuration of an API server. A path outside of all volumes stays as it
+/// is, because taking it for no encryption could drop the keys.
+pub(crate) fn mount_of(container: &Container) -> Option<Mount> {
+    let inside = container.flag(FLAG).filter(|path| !path.is_empty())?;
+    let volume = container.mount_of(&inside).map(|mount| mount.name.clone());
+    Some(Mount { path: container.on_host(&inside).unwrap_or(inside), volume })
 }
 
 /// Returns the key of a stored value that starts with `k8s:enc:PROVIDER:VERSION:NAME:`.

@@ -4,9 +4,11 @@
 //! This module does no I/O, reads no clock and does not depend on the engine. The resource types
 //! that write these files to hosts are built on top of it.
 
+pub mod container;
 pub(crate) mod duration;
 pub mod encryption;
 pub mod fields;
+pub(crate) mod flag_files;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub mod pod;

@@ -8,9 +8,9 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use quorate_transport::path::below;
 use serde_json::{Map, Value};
 
+use super::container::Container;
 use super::yaml::without_nulls;
 
 /// The annotation that records the CAs a pod was restarted for. Changing it restarts the pod.
@@ -141,15 +141,7 @@ impl ParsedPod {
     /// Maps a path in the etcd container to its host path. Returns `None` if the path is not on a
     /// `hostPath` volume.
     pub fn on_host(&self, path: &str) -> Option<String> {
-        let mounts = self.etcd()?.get("volumeMounts")?.as_array()?;
-        let text = |value: &'_ Value, name: &str| Some(value.get(name)?.as_str()?.to_owned());
-        let covers = |mount| Some((mount, below(path, &text(mount, "mountPath")?)?));
-        let (mount, rest) = mounts.iter().filter_map(covers).min_by_key(|(_, rest)| rest.len())?;
-        let volumes = self.0.get("spec")?.get("volumes")?.as_array()?;
-        let volume = volumes.iter().find(|volume| volume.get("name") == mount.get("name"))?;
-        let dir = text(volume.get("hostPath")?, "path")?;
-        let part = text(mount, "subPath").map_or_else(String::new, |part| format!("/{part}"));
-        Some(format!("{}{part}{rest}", dir.trim_end_matches('/')))
+        Container::of(self.0.get("spec")?, self.etcd()?).on_host(path)
     }
 
     /// Lists volume mounts other than kubeadm's, and environment variables other than `ETCD_*`.

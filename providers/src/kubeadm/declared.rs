@@ -16,7 +16,9 @@ use super::component::Component;
 use super::node;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
+use crate::kube::container::{Container, VolumeMount};
 use crate::kube::duration::parse_duration;
+use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::release::{CERTIFICATES_DIR, V1BETA4};
@@ -27,6 +29,8 @@ use crate::tls::LEAF_LIFETIME;
 
 /// The field that sets the lifetime of the certificates that kubeadm issues from then on.
 pub(super) const CERTIFICATE_LIFETIME: &str = "certificateValidityPeriod";
+/// The host's CA certificates, which kubeadm mounts.
+const SYSTEM_CAS: &str = "/etc/ssl/certs";
 
 attributes! {
     /// The declared settings.
@@ -188,14 +192,52 @@ impl Declared {
 
     /// Returns the host path of the declared encryption configuration.
     pub fn encryption_file(&self) -> Option<String> {
-        Settings { cluster: self.cluster.clone(), kubelet: Map::new() }.encryption_file()
+        Some(encryption::mount_of(&self.container(Component::ApiServer))?.path)
     }
 
-    /// Returns true if one of a component's `extraVolumes` contains a host path.
+    /// Returns true if a component can read a host path.
     pub fn mounts(&self, component: Component, path: &str) -> bool {
-        let volumes = self.list(component, "extraVolumes");
-        let mut sources = volumes.filter_map(|volume| volume["hostPath"].as_str());
-        sources.any(|source| below(path, source).is_some())
+        self.container(component).sees(path)
+    }
+
+    /// Returns the declared flags of a component, with the volumes that kubeadm gives it on any
+    /// host. (kubeadm, cmd/kubeadm/app/phases/controlplane/volumes.go)
+    ///
+    /// This stands in for the generated manifest where there is no host, as in `validate`, and
+    /// where no host may choose a path, as for the keys of a rebuild. A plan refuses settings for
+    /// which the node's kubeadm would read the keys from elsewhere.
+    fn container(&self, component: Component) -> Container {
+        let mut mounts = Vec::new();
+        if component != Component::Scheduler {
+            mounts.push(VolumeMount::new("k8s-certs", CERTIFICATES_DIR, CERTIFICATES_DIR));
+            mounts.push(VolumeMount::new("ca-certs", SYSTEM_CAS, SYSTEM_CAS));
+        }
+        for volume in self.list(component, "extraVolumes") {
+            let parts = ["name", "hostPath", "mountPath"].map(|key| volume[key].as_str());
+            let [Some(name), Some(host_path), Some(mount_path)] = parts else { continue };
+            // An extra volume replaces kubeadm's of the same name.
+            mounts.retain(|mount| mount.name != name);
+            mounts.push(VolumeMount::new(name, host_path, mount_path));
+        }
+        let section = self.cluster.get(component.section()).unwrap_or(&Json::Null);
+        let word = |name: &str, value: &Json| Some(format!("--{name}={}", value.as_str()?));
+        let command = match &section["extraArgs"] {
+            Json::Object(map) => map.iter().filter_map(|(name, value)| word(name, value)).collect(),
+            Json::Array(list) => list
+                .iter()
+                .filter_map(|flag| word(flag["name"].as_str()?, &flag["value"]))
+                .collect(),
+            _ => Vec::new(),
+        };
+        Container { command, mounts }
+    }
+
+    /// Returns the kubelet settings that are new or have another value since `recorded`.
+    pub fn kubelet_fields_since(&self, recorded: &Declared) -> Fields {
+        let before = recorded.kubelet_fields();
+        let mut fields = self.kubelet_fields();
+        fields.retain(|path, value| before.get(path) != Some(&*value));
+        fields
     }
 
     fn list(&self, component: Component, key: &str) -> impl Iterator<Item = &Json> {

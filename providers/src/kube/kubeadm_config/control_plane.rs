@@ -5,7 +5,8 @@ use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
 use super::{KubeadmConfigError, kubernetes_version, two_documents};
-use crate::kube::encryption::{self, FLAG};
+use crate::kube::encryption::FLAG;
+use crate::kube::fields;
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::{self, without_nulls};
 
@@ -95,25 +96,7 @@ impl Settings {
 
     /// Returns true if kubeadm gives a new API server an encryption configuration.
     pub fn encrypts(&self) -> bool {
-        self.encryption_file().is_some()
-    }
-
-    /// Returns the host path of the encryption configuration that kubeadm gives an API server.
-    pub fn encryption_file(&self) -> Option<String> {
-        let server = self.cluster.get("apiServer")?;
-        let inside = match &server["extraArgs"] {
-            Value::Array(args) => &args.iter().rfind(|arg| arg["name"] == FLAG)?["value"],
-            args => &args[FLAG],
-        };
-        let volumes = server["extraVolumes"].as_array().into_iter().flatten();
-        let volumes = volumes.filter_map(|volume| {
-            Some(encryption::Volume {
-                name: volume["name"].as_str()?,
-                host_path: volume["hostPath"].as_str()?,
-                mount_path: volume["mountPath"].as_str()?,
-            })
-        });
-        Some(encryption::on_host(inside.as_str()?, volumes).path)
+        fields::of(&self.cluster).contains_key(&format!("apiServer.extraArgs.{FLAG}"))
     }
 
     /// Makes the API servers use the encryption configuration at `path`. The Kubernetes
