@@ -21,7 +21,9 @@ pub trait Shell: Send + Sync {
 impl Scripts {
     /// Runs queries in one script. Only those about the start of a service need further ones.
     pub async fn ask(&self, shell: &impl Shell, queries: &[Query]) -> Result<Answers, WorldError> {
-        let is_about_start = |query: &Query| matches!(query, Query::Unmet(Requirement::Start(_)));
+        let is_about_start = |query: &Query| {
+            matches!(query, Query::Unmet(Requirement::Start(_) | Requirement::InEffect(_)))
+        };
         let mut answers = if queries.iter().all(is_about_start) {
             vec![Ok(Reply::Absent); queries.len()]
         } else {
@@ -115,10 +117,11 @@ impl Scripts {
     }
 }
 
-/// Returns an obstacle for each query about the start of a service that has one.
+/// Returns an obstacle for each query about the last or next start of a service that has one.
 fn start_obstacles(host: &Inspection, queries: &[Query]) -> Vec<Option<String>> {
     let obstacle = |query: &Query| match query {
         Query::Unmet(Requirement::Start(requirement)) => start::obstacle(host, requirement),
+        Query::Unmet(Requirement::InEffect(requirement)) => start::not_in_effect(host, requirement),
         _ => None,
     };
     queries.iter().map(obstacle).collect()

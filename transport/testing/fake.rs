@@ -537,6 +537,9 @@ impl World {
                 let unit = self.units.get(name)?.as_ref()?;
                 matches!(&*unit.active, "inactive" | "failed").then_some("the unit is not running")
             }
+            Requirement::Start(StartRequirement::FileExists(path)) => {
+                (!self.files.contains_key(path)).then_some("the file is missing")
+            }
             Requirement::Start(StartRequirement::UnitEnabled(name)) => {
                 let unit = self.units.get(name)?.as_ref()?;
                 (unit.enabled == "disabled").then_some("the unit is disabled")
@@ -783,7 +786,9 @@ impl Machine for Fake {
             return Some(Err(self.unreachable()));
         }
         // The real client answers it, because it only combines other queries.
-        if matches!(query, Query::Api { request } if request["api_server"]["NodeConfig"].is_object())
+        let combining = ["InEffect", "NodeConfig", "Startup"];
+        if let Query::Api { request } = query
+            && combining.iter().any(|call| request["api_server"][call].is_object())
         {
             return None;
         }

@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Run;
 use crate::addr::InstanceAddr;
-use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported};
+use crate::diag::{Diagnostic, Diagnostics, NextStep, Reported, Severity};
 use crate::event::IgnoreEvents;
 use crate::observe::lost_hosts::machine_id_of;
 use crate::observe::{ObserveContext, probe_again, query_clocks};
@@ -112,7 +112,8 @@ pub async fn revalidate(
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
     errors.extend_with(shared.refusal);
-    for error in unstartable {
+    // The plan has shown the warnings.
+    for error in unstartable.into_iter().filter(|found| found.severity == Severity::Error) {
         errors.push(error);
     }
     // These errors take precedence over a stale plan, which only advises planning again.

@@ -99,8 +99,8 @@ pub trait Checks: Send + Sync {
     /// Kubernetes node.
     async fn check_new_nodes(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic>;
 
-    /// Returns an error for each running member that a plan stops and expects back, although its
-    /// host could not start it.
+    /// Returns an error for each running member or Kubernetes component that a plan stops and
+    /// expects back, although its host could not start it. For a component, it may be a warning.
     async fn check_restarts(&self, look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic>;
 
     /// Searches the hosts of clusters whose members are all new. Returns a result for each host

@@ -8,6 +8,7 @@ mod content;
 mod evidence;
 mod failure;
 pub(crate) mod holder;
+mod in_effect;
 mod machine;
 mod process_settings;
 mod start;
@@ -29,6 +30,7 @@ pub use content::{Content, LocalFile};
 pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
+pub use in_effect::{EffectRequirement, KubeletSetting};
 pub use machine::Machine;
 pub use process_settings::ProcessSettings;
 pub use start::StartRequirement;
@@ -446,6 +448,8 @@ pub enum Requirement {
     Reachable(std::net::SocketAddr),
     /// A service could start again.
     Start(StartRequirement),
+    /// A running program has what its files say.
+    InEffect(EffectRequirement),
 }
 
 /// What a file system has left for unprivileged users.

@@ -35,8 +35,12 @@ pub enum StartRequirement {
         /// The absolute path of the directory.
         path: String,
     },
-    /// The directory with this absolute path exists.
+    /// The data directory with this absolute path exists.
     DataExists(String),
+    /// This absolute path, which a pod's flag or volume names, is a file.
+    FileExists(String),
+    /// This absolute path, which a pod's volume names, is a directory.
+    DirectoryExists(String),
     /// The kubelet accepts its flags, its files and the host, and then runs this manifest.
     KubeletStarts(String),
     /// The kubelet's container runtime serves the CRI, and has the programs that it runs.

@@ -1,17 +1,18 @@
 //! Finds the members that run but could not start again: all of them for `status`, and for a plan
-//! those that it would stop.
+//! those that it would stop. A plan's Kubernetes components are checked with them.
 
 use quorate_engine::advice::help;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::quorum::majority;
-use quorate_engine::world::{Host, Look, Op, Query, Reply, StartRequirement, join_all};
+use quorate_engine::world::{Ask, Host, Look, Op, Query, Reply, StartRequirement, join_all};
 use quorate_providers::attrs;
 use quorate_providers::etcd::runner::systemd;
 use quorate_providers::etcd::spec::{data_dir, member};
 use quorate_providers::etcd::topology::exchange::in_one_round_trip;
 use quorate_providers::etcd::topology::observation::Observation;
 use quorate_providers::etcd::topology::startup::{self, Obstacle, Prevents, Repairs, StartNeed};
+use quorate_providers::kubeadm::startup as kubernetes;
 
 use super::preflight::is_member;
 use super::problem::Problem;
@@ -104,7 +105,46 @@ pub(super) async fn of_plan(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Di
     }
     stops.retain(|stop| !stop.needs.is_empty());
     let checks: Vec<_> = stops.iter().map(|stop| stop.check(look)).collect();
-    join_all(checks).await.into_iter().flatten().collect()
+    let mut gates = Vec::new();
+    for object in objects {
+        for query in object.steps.iter().filter_map(kubernetes::query_of_gate) {
+            gates.push(ask_gate(look, query, object, objects));
+        }
+    }
+    let (members, components) = tokio::join!(join_all(checks), join_all(gates));
+    members.into_iter().chain(components).flatten().collect()
+}
+
+/// Asks ahead what a step of `owner` asks before it stops a Kubernetes component.
+async fn ask_gate(
+    look: &dyn Look,
+    gate: &Ask,
+    owner: &Proposed<'_>,
+    objects: &[Proposed<'_>],
+) -> Option<Diagnostic> {
+    let replies = look.ask(&gate.host, vec![gate.query.clone()]).await.ok()?;
+    let others = objects.iter().filter(|object| object.addr != owner.addr);
+    let steps = others.flat_map(|object| object.steps);
+    let on_host = steps.filter(|step| step.host.as_ref() == Some(&gate.host));
+    let ops: Vec<&Op> = on_host.map(|step| &step.op).collect();
+    let unstartable = kubernetes::Unstartable::of(replies.first()).except_repaired_by(&ops);
+    let mut found = unstartable.describe(&gate.host)?;
+    // Kubernetes never blocks a repair or a renewal of etcd. The step still protects the component.
+    if objects.iter().any(may_repair_etcd) {
+        found.detail.push_str("\nThe apply changes etcd, and fails before it would stop that.");
+        return Some(found.as_warning());
+    }
+    found.detail.push_str("\nNothing was changed.");
+    *found.help.get_or_insert_default() +=
+        help!("\nTo apply other changes first, leave out the host with `-exclude`.");
+    Some(found)
+}
+
+fn may_repair_etcd(object: &Proposed<'_>) -> bool {
+    // A member that leaves shows only in the endpoints of the API servers.
+    let kinds = ["pki_certificate", "kubeadm_external_etcd"];
+    let concerns_etcd = is_member(object) || kinds.contains(&&*object.addr.block.kind);
+    concerns_etcd && !object.steps.is_empty()
 }
 
 fn stop_of_member(planned: &Proposed<'_>, objects: &[Proposed<'_>]) -> Option<PlannedStop> {

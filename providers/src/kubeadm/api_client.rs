@@ -22,9 +22,11 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::in_effect::Expected;
 use super::node::{ADMIN_CONF, MANIFEST};
 use super::node_config::ReadingRequest;
 use super::stacked::LocalEtcd;
+use super::startup::Stop;
 use super::survey::NodeReply;
 use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
@@ -54,6 +56,8 @@ enum Call {
     ReadinessOf(String),
     Settings,
     NodeConfig(Box<ReadingRequest>),
+    Startup(Box<Stop>),
+    InEffect(Expected),
     Access,
     Keys,
     SetEtcd(Option<ExternalEtcd>),
@@ -100,6 +104,16 @@ pub(super) fn node_config(host: &Host, node: ReadingRequest) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::NodeConfig(Box::new(node))) })
 }
 
+/// Queries what keeps the programs of a node from starting again.
+pub(super) fn startup(host: &Host, stop: Stop) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Startup(Box::new(stop))) })
+}
+
+/// Queries what the running programs of a node lack.
+pub(super) fn in_effect(host: &Host, expected: Expected) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::InEffect(expected)) })
+}
+
 /// Like [`readiness`], and also checks with a dry run that kubeadm's ConfigMap can be updated. If
 /// the API server is ready, the reply has the ConfigMap. If access is denied or TLS keeps failing,
 /// the reply is a [`Reply::Value`] with the reason.
@@ -130,8 +144,11 @@ pub(super) fn set_local_etcd(host: &Host, etcd: LocalEtcd) -> Step {
 impl ApiServerCall {
     /// Runs one of this module's queries.
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        if let Call::NodeConfig(request) = &self.api_server {
-            return request.answer(caller).await;
+        match &self.api_server {
+            Call::NodeConfig(request) => return request.answer(caller).await,
+            Call::Startup(stop) => return stop.answer(caller).await,
+            Call::InEffect(expected) => return expected.answer(caller).await,
+            _ => {}
         }
         let client = Client::of(caller).await?;
         if matches!(self.api_server, Call::Keys) {

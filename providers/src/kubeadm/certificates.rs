@@ -9,6 +9,8 @@
 //! `pki_certificate` objects. Nor is the kubelet's self-signed serving certificate, which no client
 //! verifies.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::world::{Query, Reply};
 
 use super::keys::CA;
@@ -82,6 +84,17 @@ impl NodeCertificate {
     pub fn has_less_left_than(&self, percent: i64, now: i64) -> bool {
         (self.not_after - now) * 100 < (self.not_after - self.not_before) * percent
     }
+}
+
+/// Returns the paths of the certificates, keys and kubeconfigs that `kubeadm certs renew` writes.
+pub(super) fn renewed_paths() -> BTreeSet<String> {
+    let mut paths = BTreeSet::new();
+    for file in FILES.iter().filter(|file| file.renewal == Renewal::Kubeadm) {
+        paths.insert(file.path.to_owned());
+        // A kubeconfig embeds its key.
+        paths.extend(file.path.strip_suffix(".crt").map(|stem| format!("{stem}.key")));
+    }
+    paths
 }
 
 /// Returns one query for each of the [`FILES`].

@@ -6,7 +6,10 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
 use super::api_client::{readiness, readiness_of};
+use super::component::Component;
+use super::in_effect::{self, Programs};
 use super::node::{self, API_SERVER, MANIFEST};
+use super::startup::{self, Stop};
 
 /// A temporary copy of the manifest for editing, outside the static pod directory.
 const TEMP_MANIFEST: &str = "/etc/kubernetes/kube-apiserver.yaml.next";
@@ -34,6 +37,7 @@ pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
     // The kubelet would run a copy in its own directory as a second pod, so the edit is elsewhere.
     let restart = [
+        startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))),
         node::command(host, &["cp", "--preserve", MANIFEST, TEMP_MANIFEST]),
         node::command(host, &["sed", "--in-place", &edit, TEMP_MANIFEST]),
         node::command(host, &["mv", TEMP_MANIFEST, MANIFEST]),
@@ -91,6 +95,9 @@ fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
 
 /// Returns true if a step is one of this module's waits.
 pub fn is_wait(step: &Step) -> bool {
+    if startup::query_of_gate(step).is_some() || in_effect::is_wait(step) {
+        return true;
+    }
     let Op::Await { condition, .. } = &step.op else { return false };
     condition == READY || condition == ANOTHER_SERVES
 }
@@ -106,6 +113,9 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
 
 /// Evaluates one of the waits in `steps`.
 pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+    if let Some(status) = startup::status(step, replies).or(in_effect::status(step, replies)) {
+        return status;
+    }
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
     match replies {
         [restarting, others @ ..] if is_gate => may_restart(restarting, others),
@@ -181,7 +191,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), manifest).unwrap();
         for mark in ["1", "2"] {
-            let edit = steps(&host("a"), &[], "new", mark).remove(1);
+            let edit = steps(&host("a"), &[], "new", mark).remove(2);
             let Op::Run { argv, .. } = edit.op else { panic!("expected a sed command") };
             let mut sed = std::process::Command::new(&argv[0]);
             assert!(sed.args(&argv[1..3]).arg(file.path()).status().unwrap().success());

@@ -29,6 +29,7 @@ mod missing_hosts;
 mod moved_files;
 mod never_started;
 mod new_cluster;
+mod node_effects;
 mod nodes;
 mod observations;
 mod offline;

@@ -429,6 +429,7 @@ async fn api_server_that_may_have_encrypted_secrets_is_not_rolled_back() {
           apiServer = { extraArgs = { encryption-provider-config = "/etc/kubernetes/pki/keys.yaml" } }
         }"#,
     );
+    cluster.nodes().iter().for_each(|node| node.put("/etc/kubernetes/pki/keys.yaml", 0o600, b""));
     assert!(!cluster.try_apply(&encrypts, Goal::Converge).await.1.is_complete());
     assert_contains(&read(&cluster.hosts[1], API_SERVER), "--encryption-provider-config");
 }

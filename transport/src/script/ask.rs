@@ -156,7 +156,7 @@ fn test(requirement: &Requirement, word: impl Fn(&str) -> String) -> Option<Stri
         Requirement::Searchable(path) => format!("searchable {}", word(path)),
         Requirement::Distinct(a, b) => format!("distinct {} {}", word(a), word(b)),
         Requirement::Reachable(to) => format!("reachable {} {}", to.ip(), to.port()),
-        Requirement::Start(_) => return None,
+        Requirement::Start(_) | Requirement::InEffect(_) => return None,
     })
 }
 

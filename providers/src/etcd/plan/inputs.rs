@@ -20,6 +20,7 @@ use crate::etcd::topology::probe;
 use crate::etcd::wait;
 use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
+use crate::host::startup::{starts_kubelet, starts_runtime};
 
 /// An existing member.
 pub(crate) struct Reader<'a> {
@@ -87,7 +88,7 @@ impl<'a> Reader<'a> {
                 self.binaries().next().is_some()
             }
             Op::Unit { .. } if systemd::has_unit(self.attrs) => false,
-            Op::Unit { .. } => test_pod::starts_kubelet(op) || test_pod::starts_runtime(op),
+            Op::Unit { .. } => starts_kubelet(op) || starts_runtime(op),
             _ => false,
         }
     }

@@ -5,17 +5,12 @@
 //! less, because it involves neither the kubelet nor its credentials.
 
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Host, Op, Step};
 
 use super::systemd;
 use crate::attrs;
 use crate::etcd::spec::member::{self, Inputs, Pod};
 use crate::host::files;
-
-/// The unit of the kubelet.
-pub(crate) const KUBELET: &str = "kubelet.service";
-/// The units of the container runtimes.
-const RUNTIMES: [&str; 2] = ["containerd.service", "crio.service"];
 
 /// Returns the path of the test pod's manifest, or `None` unless a real kubelet runs the member.
 ///
@@ -53,21 +48,4 @@ pub(crate) fn remove_leftover(observed: &Value, host: &Host) -> Option<Step> {
         return None;
     }
     Some(files::remove(host, &manifest(observed)?))
-}
-
-/// Returns true if an operation starts or restarts the kubelet.
-pub(crate) fn starts_kubelet(op: &Op) -> bool {
-    started_unit(op) == Some(KUBELET)
-}
-
-/// Returns true if an operation starts or restarts a container runtime.
-pub(crate) fn starts_runtime(op: &Op) -> bool {
-    started_unit(op).is_some_and(|unit| RUNTIMES.contains(&unit))
-}
-
-fn started_unit(op: &Op) -> Option<&str> {
-    match op {
-        Op::Unit { name, verb: UnitVerb::Start | UnitVerb::Restart } => Some(name),
-        _ => None,
-    }
 }

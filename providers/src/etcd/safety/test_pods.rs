@@ -6,8 +6,9 @@ use quorate_engine::world::{Host, Step};
 
 use super::model::Model;
 use crate::attrs;
-use crate::etcd::runner::test_pod::{self, starts_kubelet, starts_runtime};
+use crate::etcd::runner::test_pod;
 use crate::etcd::topology::startup;
+use crate::host::startup::{starts_kubelet, starts_runtime};
 use crate::kubelet::leaves_systemd_driver;
 
 /// Returns a test pod for each member that runs, and that the plan stops and starts again.

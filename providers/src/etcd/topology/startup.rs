@@ -4,7 +4,6 @@
 //! images. So a healthy member proves nothing about its next start. All evidence here is read-only,
 //! and evidence that cannot be read is no obstacle.
 
-use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberChange, MemberChangeKind};
 use quorate_engine::value::Value;
@@ -14,11 +13,12 @@ use quorate_transport::path::below;
 
 use super::exchange::Ask;
 use crate::attrs;
-use crate::etcd::runner::test_pod::{KUBELET, starts_kubelet, starts_runtime};
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
+pub use crate::host::startup::{Obstacle, Prevents, StartNeed, needs_of_pod, needs_of_unit};
+use crate::host::startup::{explain, starts_kubelet, starts_runtime};
 
 /// The summary of the finding and of the refusals.
 pub const SUMMARY: &str = "Member could not start again";
@@ -32,42 +32,6 @@ const PEM_FLAGS: [&str; 6] = [
     "peer-cert-file",
     "peer-key-file",
 ];
-
-/// The starts that an unmet requirement prevents.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Prevents {
-    /// Every start.
-    AnyStart,
-    /// Only the start after a boot, when the kubelet and its runtime start too.
-    Boot,
-    /// Only a start without a registry. The test pod finds out, and pulls what is missing.
-    StartWithoutRegistry,
-}
-
-/// A requirement of a member, and the starts that depend on it.
-#[derive(Clone, Debug, PartialEq)]
-pub struct StartNeed {
-    /// What the host must provide.
-    pub requirement: StartRequirement,
-    /// Which starts fail without it.
-    pub prevents: Prevents,
-}
-
-/// A need that a host does not meet.
-#[derive(Clone, Debug, PartialEq)]
-pub struct Obstacle {
-    /// The need that the host does not meet.
-    pub need: StartNeed,
-    /// The host's evidence, as a clause.
-    pub reason: String,
-}
-
-impl Prevents {
-    /// Returns the need for a requirement without which these starts fail.
-    pub fn unless(self, requirement: StartRequirement) -> StartNeed {
-        StartNeed { requirement, prevents: self }
-    }
-}
 
 /// Returns the needs of a member. One on a directory host has none.
 pub fn needs(member: &Value) -> Vec<StartNeed> {
@@ -91,31 +55,6 @@ pub fn needs(member: &Value) -> Vec<StartNeed> {
     for path in [data_dir, member_dir].into_iter().chain(wal_dir) {
         needs.push(Prevents::AnyStart.unless(WritableData { unit: unit.clone(), path }));
     }
-    needs
-}
-
-/// Returns what systemd needs to start a unit.
-pub fn needs_of_unit(unit: &str, prevents: Prevents) -> Vec<StartNeed> {
-    let mut needs = Vec::new();
-    for requirement in [UnitLoads, UnitDependencies, UnitUser, UnitCommand, UnitEnvironment] {
-        needs.push(prevents.unless(requirement(unit.to_owned())));
-    }
-    needs.push(Prevents::Boot.unless(UnitEnabled(unit.to_owned())));
-    needs
-}
-
-/// Returns what the kubelet needs to start the pod of a manifest.
-pub fn needs_of_pod(manifest: &str, pod: &str) -> Vec<StartNeed> {
-    let manifest = manifest.to_owned();
-    let mut needs = vec![Prevents::AnyStart.unless(UnitRuns(KUBELET.to_owned()))];
-    needs.extend(needs_of_unit(KUBELET, Prevents::Boot));
-    needs.extend([
-        Prevents::Boot.unless(KubeletStarts(manifest.clone())),
-        Prevents::AnyStart.unless(RuntimeRuns),
-        Prevents::Boot.unless(RuntimeStarts),
-        Prevents::StartWithoutRegistry.unless(Images { manifest: Some(manifest.clone()) }),
-        Prevents::AnyStart.unless(OnlyManifest { manifest, pod: pod.to_owned() }),
-    ]);
     needs
 }
 
@@ -204,7 +143,9 @@ impl Repairs<'_> {
                 self.writes_unit(unit) || settings.is_some_and(|path| self.changes(&path))
             }
             ReadablePem { path, .. } => self.changes(path) || !pem_files(self.after).contains(path),
-            WritableData { path, .. } => self.changes(path),
+            WritableData { path, .. } | FileExists(path) | DirectoryExists(path) => {
+                self.changes(path)
+            }
             // The decision table plans a member without data, and a step checks before each stop.
             DataExists(_) => true,
             UnitEnabled(_)
@@ -256,22 +197,7 @@ impl Repairs<'_> {
 
 /// Describes the obstacles of the member `name`, and how to remove them.
 pub fn describe(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
-    let host = host.with_address();
-    let mut detail = format!("If {name} stopped, its host {host} could not start it:");
-    let mut help: Vec<Help> = Vec::new();
-    for Obstacle { need, reason } in obstacles {
-        let condition = match need.prevents {
-            Prevents::AnyStart => "",
-            Prevents::Boot => "after a reboot: ",
-            Prevents::StartWithoutRegistry => "without a registry: ",
-        };
-        detail.push_str(&format!("\n  - {condition}{reason}"));
-        let advice = remediation(&need.requirement);
-        if !help.contains(&advice) {
-            help.push(advice);
-        }
-    }
-    Diagnostic::error(SUMMARY, detail).help(Help::join(help, "\n"))
+    explain(SUMMARY, name, host, obstacles)
 }
 
 /// Returns the error for a command that would stop a member despite these obstacles.
@@ -279,62 +205,4 @@ pub fn refusal(name: &str, host: &Host, obstacles: &[Obstacle]) -> Diagnostic {
     let mut error = describe(name, host, obstacles);
     error.detail.push_str("\nNothing was changed.");
     error
-}
-
-/// Returns how to meet a requirement. Advice that can stop the member says so.
-fn remediation(requirement: &StartRequirement) -> Help {
-    match requirement {
-        UnitLoads(unit) => help!(
-            "Unmask or repair {unit}, and run `systemctl daemon-reload`. If Quorate manages the \
-             member, an apply restores its files."
-        ),
-        UnitDependencies(unit) => help!(
-            "Restore what is missing, or remove it from the unit. See `systemctl cat {unit}`."
-        ),
-        UnitUser(_) => help!("Create the user again, with the IDs that own its files."),
-        UnitEnabled(unit) => help!("Run `systemctl enable {unit}`."),
-        UnitRuns(unit) => help!(
-            "Run `systemctl restart {unit}`, which leaves etcd running. If it exits, see \
-             `journalctl -u {unit}`."
-        ),
-        UnitCommand(_) | UnitEnvironment(_) | ReadablePem { .. } => {
-            help!(
-                "Restore the file and its permissions. If Quorate manages the file, an apply does \
-                 that."
-            )
-        }
-        WritableData { path, .. } => {
-            help!("Keep the data, and make {path} writable for the member's user.")
-        }
-        DataExists(_) => {
-            help!(
-                "Save a snapshot with `{}`, and then run `{}`.",
-                Quorate::SnapshotSave,
-                Quorate::Plan
-            )
-        }
-        KubeletStarts(_) => {
-            help!("Correct that, and confirm it with `systemctl restart kubelet`.")
-        }
-        RuntimeRuns | RuntimeStarts => {
-            help!("Repair the container runtime, and restart it. That leaves etcd running.")
-        }
-        RuntimeDriver(_) => help!(
-            "Restart containerd with the intended `SystemdCgroup`, and leave `cgroup_driver` \
-             unset."
-        ),
-        Images { .. } => help!(
-            "Pull the image, or import it with `ctr -n k8s.io images import FILE`. The kubelet \
-             deletes images when its disk is nearly full."
-        ),
-        OfRuntime { endpoint, requirement } if **requirement == RuntimeRuns => help!(
-            "The kubelet would change to {endpoint}. Start or repair that container runtime, or \
-             correct `container_runtime_endpoint`."
-        ),
-        OfRuntime { requirement, .. } => remediation(requirement),
-        OnlyManifest { .. } => help!(
-            "Move the copy out of that directory. The kubelet may then restart the member, so do \
-             that on one host at a time."
-        ),
-    }
 }

@@ -54,11 +54,11 @@ fn warns_before_rollback_becomes_impossible() {
     };
     let no_rollback = Some("Rollback to stacked etcd will no longer be possible");
     assert_eq!(summary(0, 0), (0, None));
-    assert_eq!(summary(0, 1), (11, Some("Kubernetes switches to external etcd")));
-    assert_eq!(summary(1, 0), (11, None));
-    assert_eq!(summary(1, 2), (11, no_rollback));
-    assert_eq!(summary(0, 2), (11, no_rollback));
-    assert_eq!(summary(2, 3), (11, None));
+    assert_eq!(summary(0, 1), (13, Some("Kubernetes switches to external etcd")));
+    assert_eq!(summary(1, 0), (13, None));
+    assert_eq!(summary(1, 2), (13, no_rollback));
+    assert_eq!(summary(0, 2), (13, no_rollback));
+    assert_eq!(summary(2, 3), (13, None));
     assert_eq!(summary(3, 4), (0, None));
 }
 

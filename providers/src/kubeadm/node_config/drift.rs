@@ -8,14 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 use quorate_engine::digest::sha256_hex;
+use quorate_engine::world::EffectRequirement;
 
 use super::Condition;
+use super::effect::Effect;
 use super::reading::{Documents, KUBELET, Reading, ReadingRequest, Versions};
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::{ENCRYPTION_VOLUME, Settings};
+use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, release_of};
+use crate::kubeadm::node::KUBELET_CONFIG;
 
 /// The parts of a node that are neither a program nor a declared file.
 pub(super) const CONFIG_MAPS: &str = "ConfigMaps";
@@ -43,8 +47,10 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
         unfinished: reading.unfinished.clone(),
         rejection,
         obstacle: None,
+        effect: Effect::FULL,
     };
     let Some(declared) = &request.settings else { return (Drift::new(), condition) };
+    condition.effect = Effect::found_in(reading, &declared.wanted);
     if !reading.is_set_up {
         return (Drift::new(), condition);
     }
@@ -138,7 +144,41 @@ impl<'a> Comparison<'a> {
             }
         }
         drift.retain(|_, changes| !changes.is_empty());
+        self.add_outdated(&mut drift);
         Ok(drift)
+    }
+
+    /// Adds the programs whose files are right, but whose processes do not have them.
+    fn add_outdated(&self, drift: &mut Drift) {
+        for outdated in &self.reading.outdated {
+            // The plan restarts it anyway, to finish an interrupted change.
+            if self.reading.unfinished.contains(&outdated.program) {
+                continue;
+            }
+            if self.is_repaired_by_restart(&outdated.requirement, drift) {
+                let change = format!("restart it, because {}", outdated.reason);
+                drift.entry(outdated.program.clone()).or_insert_with(|| vec![change]);
+            }
+        }
+    }
+
+    fn is_repaired_by_restart(&self, requirement: &EffectRequirement, drift: &Drift) -> bool {
+        match requirement {
+            EffectRequirement::Arguments { .. } => true,
+            // The repair of that file includes the restart.
+            EffectRequirement::Loaded { path, .. } if drift.contains_key(path) => false,
+            // Any other file may be half edited, or lack an encryption key, and no rollback could
+            // bring back what the process has. A check names it, and the operator restarts.
+            EffectRequirement::Loaded { path, .. } => {
+                path == KUBELET_CONFIG
+                    || self.declared.wanted.files.contains_key(path)
+                    || certificates::renewed_paths().contains(path)
+            }
+            EffectRequirement::KubeletHas(setting) => {
+                !self.reading.overridden.contains_key(&setting.field)
+            }
+            EffectRequirement::KubeletWouldHave(_) => false,
+        }
     }
 
     /// A node that `kubeadm upgrade` has not reached yet would put its old version back into the
@@ -169,7 +209,7 @@ impl<'a> Comparison<'a> {
                         configuration. Correct it, for example by removing a duplicate key"
                 .to_owned());
         }
-        // The API server also accepts underscores, and the value as a word of its own.
+        // The API server also accepts underscores.
         let flag = format!("--{}", encryption::FLAG);
         let is_named = pod.keys().any(|path| path.replace('_', "-") == flag);
         if is_named && self.reading.encryption.is_none() {
@@ -182,7 +222,8 @@ impl<'a> Comparison<'a> {
     fn check_encryption(&self) -> Result<(), String> {
         self.check_encryption_is_known()?;
         let Some(in_use) = &self.reading.encryption else { return Ok(()) };
-        let Some(declared) = self.declared.wanted.encryption_file() else { return Ok(()) };
+        let next = self.reading.next_api_server().and_then(encryption::mount_of);
+        let Some(declared) = next.map(|mount| mount.path) else { return Ok(()) };
         if declared == in_use.path {
             return Ok(());
         }

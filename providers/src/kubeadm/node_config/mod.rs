@@ -10,6 +10,8 @@
 //! that an unreachable node holds back no other. The objects of a block change one at a time.
 
 mod drift;
+mod effect;
+mod other_pods;
 mod plan;
 mod reading;
 mod steps;
@@ -27,6 +29,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
 
 use self::drift::Drift;
+use self::effect::Effect;
 use self::reading::Reading;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
@@ -62,6 +65,7 @@ record! {
     /// - `unfinished`: the names of the programs that an interrupted run was changing.
     /// - `rejection`: kubeadm's error about the configured settings.
     /// - `obstacle`: why kubeadm must not regenerate its files.
+    /// - `effect`: what would keep the settings from taking effect.
     struct Condition {
         is_unready: bool,
         is_stopped: bool,
@@ -69,6 +73,7 @@ record! {
         unfinished: Vec<String>,
         rejection: Option<String>,
         obstacle: Option<String>,
+        effect: Effect,
     }
 }
 
@@ -81,6 +86,7 @@ impl Condition {
         unfinished: Vec::new(),
         rejection: None,
         obstacle: None,
+        effect: Effect::FULL,
     };
 }
 

@@ -10,7 +10,7 @@ use time::{Duration, OffsetDateTime};
 use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
 use super::reading::KUBELET;
 use super::steps::{Procedure, Work};
-use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, waits};
+use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, other_pods, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files;
@@ -89,6 +89,7 @@ impl Case<'_> {
             return Ok(());
         }
         self.check_accepted()?;
+        self.check_effect(planned)?;
         planned.steps.push(waits::until_set_up(&self.node.host));
         Ok(())
     }
@@ -105,6 +106,7 @@ impl Case<'_> {
             if self.recorded != self.wanted || self.request.prior.is_none() {
                 self.check_accepted()?;
             }
+            self.check_effect(planned)?;
             // The state must not record settings that the node does not get.
             if work != Work::default() {
                 self.check_no_obstacle()?;
@@ -139,6 +141,9 @@ impl Case<'_> {
             is_serving: !self.condition.is_unready,
             now: self.request.now,
         };
+        let pods = &self.condition.effect.other_pods;
+        let changed = procedure.other_files();
+        planned.warnings.extend(other_pods::warnings(&self.node.node_name, pods, &changed));
         let (steps, rollback) = procedure.steps()?;
         planned.steps = steps;
         planned.rollback = Some(rollback);
@@ -352,6 +357,18 @@ impl Case<'_> {
              https://kubernetes.io/docs/reference/config-api/."
         ));
         Err(Refusal::of(attr, error))
+    }
+
+    /// Refuses new settings that could not take effect, and warns about recorded ones.
+    fn check_effect(&self, planned: &mut Planned) -> Result<(), Refusal> {
+        let effect = &self.condition.effect;
+        let name = &self.node.node_name;
+        if self.recorded != self.wanted || self.request.prior.is_none() {
+            effect.check_paths(name)?;
+        }
+        effect.check_kubelet(name, &self.wanted.kubelet_fields_since(&self.recorded))?;
+        planned.warnings.extend(effect.warnings(name));
+        Ok(())
     }
 
     fn check_no_obstacle(&self) -> Result<(), Refusal> {

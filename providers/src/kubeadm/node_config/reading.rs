@@ -11,7 +11,9 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
+use super::other_pods::{self, OtherPods};
 use super::{NodeAttrs, Running, steps, waits};
+use crate::kube::container::Container;
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
@@ -21,8 +23,10 @@ use crate::kubeadm::api_client;
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
+use crate::kubeadm::in_effect::{self, Expected, Outdated, Programs};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
+use crate::kubeadm::programs::ask;
 
 /// The name of the kubelet among the programs of a node.
 pub(super) const KUBELET: &str = "kubelet";
@@ -32,6 +36,9 @@ const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
 /// The certificate directory of a dry run, which does not exist. kubeadm takes a `ca.crt` without
 /// its key, as on a worker, for an external CA, and then fails unless it finds all certificates.
 const NO_CERTIFICATES: &str = "/run/quorate.no-certificates";
+
+/// The kubelet settings that decide whether it accepts its host, and runs the components.
+const START_SETTINGS: [&str; 4] = ["cgroupDriver", "failCgroupV1", "failSwapOn", "staticPodPath"];
 
 /// The node to read, and the settings to compare it with.
 #[derive(Debug, Serialize, Deserialize)]
@@ -72,6 +79,11 @@ pub(super) struct Reading {
     expire_at: Option<i64>,
     /// The programs whose files have a backup.
     pub unfinished: Vec<String>,
+    /// What its running programs lack.
+    pub outdated: Vec<Outdated>,
+    /// Why its kubelet would ignore a configured setting, by the field.
+    pub overridden: BTreeMap<String, String>,
+    pub other_pods: OtherPods,
     /// What its kubeadm generates, or its error. `None` if that kubeadm could not be asked.
     pub generated: Option<Versions<Result<Documents, String>>>,
 }
@@ -81,9 +93,20 @@ pub(super) struct Reading {
 pub(super) struct Documents {
     /// The manifests that exist, by the name of the component.
     pub pods: BTreeMap<String, Fields>,
+    /// The first container of each.
+    pub containers: BTreeMap<String, Container>,
     pub kubelet: Fields,
     /// The `ClusterConfiguration`. Only kubeadm's output has it.
     pub cluster: Fields,
+}
+
+/// The files that a change would give to a node.
+#[derive(Default)]
+pub(in crate::kubeadm) struct NextFiles {
+    /// The containers, by the name of the component.
+    pub containers: BTreeMap<String, Container>,
+    /// True if the kubelet's current configuration says nothing about its next start.
+    pub changes_start_of_kubelet: bool,
 }
 
 impl ReadingRequest {
@@ -102,6 +125,41 @@ impl ReadingRequest {
     /// # Errors
     /// Fails if the host is unreachable.
     pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        let mut reading = self.read_files(caller).await?;
+        if let Some(settings) = &self.settings {
+            let (generated, files, unfinished, (is_ready, config_maps)) = tokio::try_join!(
+                self.generate(caller, settings, &reading),
+                digests(caller, settings),
+                unfinished(caller, reading.version.as_deref()),
+                ask_api_server(caller, &reading),
+            )?;
+            reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
+            if reading.is_set_up {
+                reading.add_effects(caller, settings).await?;
+            }
+        }
+        Ok(Reply::Message(json!(reading).to_string().as_bytes().into()))
+    }
+
+    /// Returns what a change to the wanted settings would write, as far as kubeadm can be asked.
+    pub(in crate::kubeadm) async fn read_next(
+        &self,
+        caller: &Caller,
+    ) -> Result<NextFiles, WorldError> {
+        let mut reading = self.read_files(caller).await?;
+        if let Some(settings) = &self.settings {
+            reading.generated = self.generate(caller, settings, &reading).await?;
+        }
+        let Some(next) = reading.next_documents() else { return Ok(NextFiles::default()) };
+        let current = &reading.documents.kubelet;
+        let differs = |field: &&str| current.get(*field) != next.kubelet.get(*field);
+        Ok(NextFiles {
+            containers: next.containers.clone(),
+            changes_start_of_kubelet: START_SETTINGS.iter().any(differs),
+        })
+    }
+
+    async fn read_files(&self, caller: &Caller) -> Result<Reading, WorldError> {
         let mut reading = Reading::default();
         // These share a round trip.
         let (own_files, certificates, kubeadm_version) = tokio::try_join!(
@@ -115,16 +173,7 @@ impl ReadingRequest {
             let version = version.as_str().unwrap_or_default();
             reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
         }
-        if let Some(settings) = &self.settings {
-            let (generated, files, unfinished, (is_ready, config_maps)) = tokio::try_join!(
-                self.generate(caller, settings, &reading),
-                digests(caller, settings),
-                unfinished(caller, reading.version.as_deref()),
-                ask_api_server(caller, &reading),
-            )?;
-            reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
-        }
-        Ok(Reply::Message(json!(reading).to_string().as_bytes().into()))
+        Ok(reading)
     }
 
     /// Has kubeadm generate the documents for both versions of the settings.
@@ -218,6 +267,35 @@ impl Reading {
         })
     }
 
+    /// Returns what kubeadm generates from the wanted settings, if it has accepted them.
+    pub fn next_documents(&self) -> Option<&Documents> {
+        self.generated.as_ref()?.wanted.as_ref().ok()
+    }
+
+    /// Returns the API server among the [`Reading::next_documents`].
+    pub fn next_api_server(&self) -> Option<&Container> {
+        self.next_documents()?.containers.get(Component::ApiServer.name())
+    }
+
+    /// Adds what the processes and the other static pods make of the node's files.
+    async fn add_effects(
+        &mut self,
+        caller: &Caller,
+        settings: &Versions<Declared>,
+    ) -> Result<(), WorldError> {
+        let kubelet_settings = settings.wanted.kubelet_fields();
+        let programs = if self.version.is_some() { Programs::all() } else { Programs::kubelet() };
+        let expected = Expected { programs, kubelet_settings };
+        let mut files = certificates::renewed_paths();
+        files.extend(settings.recorded.files.keys().chain(settings.wanted.files.keys()).cloned());
+        (self.outdated, self.overridden, self.other_pods) = tokio::try_join!(
+            expected.compare(caller),
+            in_effect::overridden(caller, &expected.kubelet_settings),
+            other_pods::read(caller, files),
+        )?;
+        Ok(())
+    }
+
     /// Returns false if the host has an API server, and no kubeadm of the same minor version.
     pub fn has_kubeadm_of_its_version(&self) -> bool {
         let Some(running) = &self.version else { return true };
@@ -242,7 +320,7 @@ impl Reading {
                 self.version = Some(node::version_in(&manifest).unwrap_or_default());
                 self.encryption = encryption::mount_in(&manifest);
             }
-            self.documents.pods.insert(component.name().to_owned(), fields::of_pod(&manifest));
+            self.documents.add_pod(component.name(), &manifest);
         }
     }
 
@@ -257,6 +335,11 @@ impl Reading {
 }
 
 impl Documents {
+    fn add_pod(&mut self, name: &str, manifest: &str) {
+        self.pods.insert(name.to_owned(), fields::of_pod(manifest));
+        self.containers.insert(name.to_owned(), Container::first(manifest).unwrap_or_default());
+    }
+
     /// Parses the output of [`Query::KubeadmDryRun`].
     fn parse(output: &str) -> Documents {
         let mut documents = Documents::default();
@@ -267,7 +350,7 @@ impl Documents {
                 Some("KubeletConfiguration") => documents.kubelet = fields_in(text),
                 Some("Pod") => {
                     let name = document["metadata"]["name"].as_str().unwrap_or_default();
-                    documents.pods.insert(name.to_owned(), fields::of_pod(text));
+                    documents.add_pod(name, text);
                 }
                 _ => {}
             }
@@ -354,10 +437,4 @@ async fn ask_api_server(
 
 fn metadata(path: &str) -> Query {
     Query::File { path: path.to_owned(), content: WantContent::Never }
-}
-
-/// Sends queries. One that fails by itself, as for a directory in the place of a file, is `Absent`.
-async fn ask(caller: &Caller, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
-    let replies = caller.batcher.clone().ask(queries).await?;
-    Ok(replies.into_iter().map(|reply| reply.unwrap_or(Reply::Absent)).collect())
 }

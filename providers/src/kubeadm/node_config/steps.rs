@@ -1,10 +1,10 @@
 //! The steps that change one node, and those that roll the change back.
 //!
-//! 1. Wait until another API server is ready.
+//! 1. Wait until another API server is ready, and check that the programs could start again.
 //! 2. Back up every file that may change. An existing backup is kept, so that a resumed change
 //!    still rolls back to the files from before the first attempt.
 //! 3. Write the declared files, and run kubeadm's phases for the certificates and manifests.
-//! 4. Restart the components, and wait until they are ready.
+//! 4. Restart the components, and wait until they are ready and have their flags and files.
 //! 5. Upload the ConfigMaps. kubeadm's documentation does that first. Here they get only settings
 //!    that an API server runs with, and the steps also work while the API is down, as it is after
 //!    the certificates have expired.
@@ -17,15 +17,18 @@ use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 
+use super::reading::{ReadingRequest, Versions};
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, Running};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
-use crate::kubeadm::certificates::{self, Renewal};
+use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
+use crate::kubeadm::in_effect::{self, Expected, Programs};
 use crate::kubeadm::node::{self, CHANGE_DIR, KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::restart;
+use crate::kubeadm::startup::{self, Change, Stop};
 
 const SERVING_PAIR: [&str; 2] =
     ["/etc/kubernetes/pki/apiserver.crt", "/etc/kubernetes/pki/apiserver.key"];
@@ -115,6 +118,7 @@ impl Procedure<'_> {
             let others: Vec<&String> = self.node.other_api_servers.values().collect();
             steps.extend(restart::until_another_address_is_ready(host, &others));
         }
+        steps.extend(self.start_gate());
         // The backups include private keys.
         steps.push(files::private_dir(host, CHANGE_DIR));
         // The files of the programs come first, because a refresh looks for their backups.
@@ -136,6 +140,8 @@ impl Procedure<'_> {
         }
         if self.work.restarts_kubelet {
             steps.extend(self.restart_kubelet(self.wanted));
+            let kubelet_settings = self.wanted.kubelet_fields_since(self.recorded);
+            steps.push(Expected { programs: Programs::kubelet(), kubelet_settings }.wait(host));
             steps.extend(self.until_api_server_has_survived());
         }
         let mut covers = first_change..steps.len();
@@ -148,6 +154,32 @@ impl Procedure<'_> {
         let rollback = Rollback { covers, steps: self.rollback()? };
         steps.push(node::remove_backups(host));
         Ok((steps, rollback))
+    }
+
+    /// Returns the step that checks the programs that restart, with the files that they will have.
+    fn start_gate(&self) -> Option<Step> {
+        let work = self.work;
+        if work.restarted.is_empty() && !work.restarts_kubelet {
+            return None;
+        }
+        let (mut written, removed): (BTreeSet<String>, _) =
+            work.files.iter().cloned().partition(|path| self.wanted.files.contains_key(path));
+        if work.reissues {
+            written.extend(SERVING_PAIR.map(str::to_owned));
+        }
+        // An interrupted rollback may have removed a file that only the next one puts back.
+        if work.is_resumed {
+            written.extend(self.other_files().difference(&removed).cloned());
+        }
+        let node = ReadingRequest {
+            name: self.node.node_name.clone(),
+            address: self.node.address.clone(),
+            settings: Some(Versions { recorded: self.wanted.clone(), wanted: self.wanted.clone() }),
+        };
+        let programs =
+            Programs { components: work.restarted.clone(), has_kubelet: work.restarts_kubelet };
+        let change = Change { node, regenerated: work.regenerated.clone(), written, removed };
+        Some(startup::gate(self.host(), Stop { change: Some(change), ..Stop::of(programs) }))
     }
 
     /// Returns true if the backup of the API server's manifest may lack an encryption configuration
@@ -221,6 +253,9 @@ impl Procedure<'_> {
                 self.current_listener(component)
             };
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::Fail));
+        }
+        if !work.restarted.is_empty() {
+            steps.push(in_effect::until_in_effect(host, Programs::of(work.restarted.clone())));
         }
         if work.uploads {
             steps.push(self.upload());
@@ -301,7 +336,7 @@ impl Procedure<'_> {
     }
 
     /// Returns the certificates, keys and declared files that may change.
-    fn other_files(&self) -> BTreeSet<String> {
+    pub fn other_files(&self) -> BTreeSet<String> {
         let mut paths = self.work.files.clone();
         let may_have_changed_any = self.work.is_resumed && !self.work.restarted.is_empty();
         if may_have_changed_any {
@@ -311,11 +346,7 @@ impl Procedure<'_> {
             paths.extend(SERVING_PAIR.map(str::to_owned));
         }
         if self.work.renews || may_have_changed_any {
-            for file in certificates::FILES.iter().filter(|file| file.renewal == Renewal::Kubeadm) {
-                paths.insert(file.path.to_owned());
-                // A kubeconfig embeds its key.
-                paths.extend(file.path.strip_suffix(".crt").map(|stem| format!("{stem}.key")));
-            }
+            paths.extend(certificates::renewed_paths());
         }
         paths
     }

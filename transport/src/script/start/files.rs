@@ -1,4 +1,4 @@
-//! What is wrong with a member's own files: its certificates, its data and its manifest.
+//! What is wrong with a service's own files: its certificates, its data and its manifest.
 
 use super::{Inspection, Unit};
 use crate::path::parent;
@@ -24,6 +24,19 @@ pub(super) fn unreadable_pem(host: &Inspection, unit: Option<&str>, path: &str) 
     // The file may be a private key, so it stays on the host.
     let has_pem = ["as_process", &process, "grep", "-q", "-e", "-----BEGIN ", "--", path];
     host.denies(&has_pem).then(|| format!("{path} is not a PEM file"))
+}
+
+/// `option` is that of `test` for the type.
+pub(super) fn not_of_type(
+    host: &Inspection,
+    path: &str,
+    option: &str,
+    kind: &str,
+) -> Option<String> {
+    if host.lacks(path) {
+        return Some(format!("{path} is missing"));
+    }
+    host.denies(&["test", option, path]).then(|| format!("{path} is not {kind}"))
 }
 
 pub(super) fn unwritable_data(host: &Inspection, unit: Option<&str>, path: &str) -> Option<String> {

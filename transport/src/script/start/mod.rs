@@ -1,4 +1,4 @@
-//! Judges whether a service that runs could start again.
+//! Judges whether a service that runs could start again, and what its last start has missed.
 //!
 //! Each rule is a pure function of an [`Inspection`], and returns an obstacle only on definite
 //! evidence. A missing tool, a timeout, an unfamiliar layout or a file that cannot be parsed is
@@ -8,8 +8,10 @@
 //! file or the error of a parser.
 
 mod files;
+mod in_effect;
 mod inspection;
 mod kubelet;
+mod kubelet_overrides;
 mod kubelet_settings;
 mod pod_steps;
 mod runtime;
@@ -17,6 +19,7 @@ mod unit;
 
 use quorate_engine::world::StartRequirement;
 
+pub(crate) use self::in_effect::not_in_effect;
 pub(crate) use self::inspection::Inspection;
 pub(crate) use self::pod_steps::PodSettings;
 use self::unit::Unit;
@@ -47,6 +50,8 @@ fn judge(
         ReadablePem { unit, path } => files::unreadable_pem(host, unit.as_deref(), path),
         WritableData { unit, path } => files::unwritable_data(host, unit.as_deref(), path),
         DataExists(path) => host.lacks(path).then(|| format!("{path} is missing")),
+        FileExists(path) => files::not_of_type(host, path, "-f", "a file"),
+        DirectoryExists(path) => files::not_of_type(host, path, "-d", "a directory"),
         KubeletStarts(manifest) => kubelet::cannot_start(host, manifest),
         RuntimeRuns => runtime::not_running(host, endpoint),
         RuntimeStarts => runtime::cannot_start(host, endpoint),

@@ -3,10 +3,10 @@
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use quorate_engine::world::Op;
 use quorate_engine::world::StartRequirement::{self, *};
+use quorate_engine::world::{EffectRequirement, KubeletSetting, Op};
 
-use super::{Inspection, PodSettings, obstacle};
+use super::{Inspection, PodSettings, not_in_effect, obstacle};
 
 /// The end of a command, its exit status and its output. The first match counts. The properties of
 /// a unit come from all matches.
@@ -335,5 +335,76 @@ fn private_keys_stay_on_the_host() {
         let command = [function, file.path().to_str().unwrap()];
         let read = inspect_in_shell("", |host| host.output(&command).map(str::to_owned)).unwrap();
         assert!(read.contains("MII") && !read.contains("S0VZ"), "{read}");
+    }
+}
+
+#[track_caller]
+fn check_effect(requirement: &EffectRequirement, changes: &[Stub<'_>], expected: &str) {
+    let found = inspect(changes, |host| not_in_effect(host, requirement)).0.unwrap_or_default();
+    assert_eq!(found.is_empty(), expected.is_empty(), "{changes:?}: {found}");
+    assert!(found.contains(expected) && !found.contains("secret"), "{changes:?}: {found}");
+}
+
+#[test]
+fn process_is_compared_with_its_manifest() {
+    let arguments = vec!["--a=1".into(), "--b=$(B)".into()];
+    let requirement = EffectRequirement::Arguments { program: "api".into(), arguments };
+    for (processes, command, expected) in [
+        ("/proc/9", "api\n--b=2\n--a=1", NONE),
+        ("/proc/9", "api\n--a=secret\n--b=2\n--c", "in --a, --c"),
+        ("/proc/9", "api", "in --a"),
+        ("/proc/9", "", NONE),
+        ("/proc/8\n/proc/9", "api", NONE),
+        ("", "api", NONE),
+    ] {
+        let stubs = [("host_processes api", 0, processes), ("command_line /proc/9", 0, command)];
+        check_effect(&requirement, &stubs, expected);
+    }
+}
+
+#[test]
+fn file_is_not_loaded_if_it_was_written_between_the_start_and_now() {
+    let requirement = EffectRequirement::Loaded { program: "api".into(), path: "/a".into() };
+    for (status, future, expected) in [(0, "", "since /a changed"), (1, "", NONE), (0, "/a", NONE)]
+    {
+        let stubs = [
+            ("host_processes api", 0, "/proc/9"),
+            ("written_since /proc/9 /a", status, ""),
+            ("-newermt now", 0, future),
+        ];
+        check_effect(&requirement, &stubs, expected);
+    }
+}
+
+#[test]
+fn flags_and_drop_ins_override_the_settings_of_the_kubelet() {
+    for (field, value, flags, expected) in [
+        ("maxPods", "5", "--max-pods=9", "--max-pods overrides maxPods"),
+        ("maxPods", "5", "--max-pods=9 --max_pods 5", NONE),
+        ("authentication.anonymous.enabled", "false", "--anonymous-auth", "--anonymous-auth"),
+        ("clusterDNS", "a, b", "--cluster-dns=a,b", NONE),
+        ("evictionHard.memory.available", "1Gi", "--eviction-hard=memory.available<1Gi", NONE),
+        ("kubeReserved.cpu", "1", "--kube-reserved=memory=1Gi", "--kube-reserved"),
+        ("featureGates.A", "true", "--feature-gates=B=true", NONE),
+        ("featureGates.A", "true", "--feature-gates=A=false", "--feature-gates"),
+        ("maxPods", "5", "--config-dir=/d", "/d/2.conf overrides maxPods"),
+        ("maxPods", "7", "--config-dir=/d", NONE),
+        ("maxPods", "5", "--config=/other", "does not name /config"),
+    ] {
+        let setting =
+            KubeletSetting { file: "/config".into(), field: field.into(), value: value.into() };
+        let files = [
+            ("*.conf'", 0, "/d/2.conf\n/d/1.conf"),
+            ("read_file /d/1.conf", 0, "maxPods: 5"),
+            ("read_file /d/2.conf", 0, "maxPods: 7"),
+            ("-ef /config", 1, ""),
+            ("host_processes kubelet", 0, "/proc/7"),
+        ];
+        let variables = format!("ARGS={flags}");
+        let next_start = [&files[..], &[("read_file /env", 0, &*variables)]].concat();
+        check_effect(&EffectRequirement::KubeletWouldHave(setting.clone()), &next_start, expected);
+        let command = format!("kubelet --config=/config {flags}").replace(' ', "\n");
+        let running = [&files[..], &[("command_line /proc/7", 0, &*command)]].concat();
+        check_effect(&EffectRequirement::KubeletHas(setting), &running, expected);
     }
 }
