@@ -4,11 +4,17 @@
 // Test helpers may panic too.
 #![allow(clippy::unwrap_used)]
 
+mod access;
 mod cases;
 #[path = "../../simulator/tests/modules/cluster.rs"]
 mod cluster;
+mod inputs;
 mod module;
+#[path = "../../simulator/tests/modules/releases.rs"]
+#[expect(dead_code, reason = "these tests need only the data source")]
+mod releases;
 mod running;
+mod summary;
 
 use std::fs;
 use std::path::{Path, PathBuf};

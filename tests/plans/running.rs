@@ -33,10 +33,11 @@ use quorate_transport::fake::{Fake, HostFault};
 use zeroize::Zeroizing;
 
 use crate::cluster::{HOSTS, MEMBERS, healthy_host, simulated};
+use crate::releases::FakeReleases;
 use crate::{clean, golden};
 
 /// 2026-01-01T00:00:00Z.
-const NOW: i64 = 1_767_225_600;
+pub const NOW: i64 = 1_767_225_600;
 const DAY: i64 = 86_400;
 const VIEW: ViewOptions = ViewOptions::new(false, 80);
 
@@ -57,7 +58,7 @@ impl Env for Seal {
 }
 
 /// A running cluster and its state.
-struct SimulatedCluster {
+pub struct SimulatedCluster {
     dir: tempfile::TempDir,
     env: Arc<Seal>,
     hosts: Arc<Hosts>,
@@ -66,16 +67,25 @@ struct SimulatedCluster {
 }
 
 /// A plan and its diagnostics.
-struct RunResult {
-    planning: Option<Planning>,
-    inputs: Inputs,
-    diagnostics: Diagnostics,
+pub struct RunResult {
+    pub planning: Option<Planning>,
+    pub inputs: Inputs,
+    pub diagnostics: Diagnostics,
     sources: Sources,
-    outcome: Option<Outcome>,
+    pub outcome: Option<Outcome>,
+}
+
+impl RunResult {
+    /// Returns the errors and warnings as a terminal shows them.
+    pub fn messages(&self) -> String {
+        let mut out = Vec::new();
+        diagnostic::render(&self.diagnostics, &self.sources, VIEW, &mut out).unwrap();
+        String::from_utf8(out).unwrap()
+    }
 }
 
 impl SimulatedCluster {
-    fn of(members: &[(&str, &str)]) -> SimulatedCluster {
+    pub fn of(members: &[(&str, &str)]) -> SimulatedCluster {
         let (all, simulation) = simulated();
         let fakes: Vec<_> = members.iter().map(|(name, _)| healthy_host(&all, name)).collect();
         let identity = generate_identity(time::OffsetDateTime::UNIX_EPOCH);
@@ -100,13 +110,13 @@ impl SimulatedCluster {
         cluster
     }
 
-    fn lock(&self) -> LockedState {
+    pub fn lock(&self) -> LockedState {
         let holder = Holder { who: "t".into(), pid: 1, ..Holder::default() };
         let store = FileStore::new(self.dir.path().join("state.json"));
         store.lock(&holder, Duration::ZERO, || "l".to_owned()).unwrap()
     }
 
-    async fn run(
+    pub async fn run(
         &self,
         hcl: &str,
         options: impl Into<PlanOptions>,
@@ -130,6 +140,7 @@ impl SimulatedCluster {
         let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).unwrap();
         let mut registry = registry();
         terraform_data::register(&mut registry);
+        registry.data_source(Arc::new(FakeReleases::default()));
         let (config, files) = (Arc::new(config), Arc::new(files));
         let inputs = Inputs { config, variables: BTreeMap::new(), registry, files, now };
         let mut locked = self.lock();

@@ -15,7 +15,7 @@ use crate::s3_server::S3Server;
 const QUESTION: &str = "\nDo you want";
 
 /// Text that differs between runs. A busy machine adds warnings.
-const VOLATILE: &str = r"(?m)^Warnings .*\n( .*\n)*|\b[0-9a-f]{12,}\b|\d{4}-?\d\d-?\d\dT[\d:]+Z|(evision |-r)\d+|[\d.]+ MB|\d+ (second|minute|day)s?";
+const VOLATILE: &str = r"(?m)^Warnings .*\n( .*\n)*|\bage1\w+|\b[0-9a-f]{12,}\b|\d{4}-?\d\d-?\d\dT[\d:]+Z|(evision |-r)\d+|[\d.]+ MB|\d+ (second|minute|day)s?";
 
 struct Session {
     reader: Reader,
@@ -198,6 +198,7 @@ impl Session {
             text.split_once(&fence).unwrap_or_else(|| panic!("{page} lacks {fence}"));
         let (shown, tail) = rest.split_once("```").unwrap();
         let mut output = format!("{}\n", output.trim_end());
+        output = output.replace("http://10.77.0.1:8333", "https://s3.example.org");
         for (documented, host) in MEMBERS.iter().zip(11..) {
             // The documented addresses are shorter, and tables must stay aligned.
             output = output

@@ -1,0 +1,94 @@
+//! Pull requests that hide an access behind an upgrade. `access.txt` has the format of the
+//! [inputs](crate::inputs).
+
+use serde_json::json;
+
+use crate::inputs::Case;
+use crate::summary::{Applied, CONTROL_PLANE, ETCD, ONE_MEMBER};
+
+const UPGRADE: &str = r#"etcd_version = "3.6.17""#;
+
+#[tokio::test]
+async fn inputs_cannot_hide_an_access() {
+    let unknown = r#"resource "terraform_data" "later" {}"#;
+    let applied = Applied::new("etcd-static-pod", ETCD, "").await;
+    let mut failures = Vec::new();
+    for case in Case::read("access") {
+        failures.extend(case.failure(&applied.pull_request(&case.inputs, unknown).await));
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+
+    let open = applied.pull_request(r#"clients = ["10.1.0.0/16", "0.0.0.0/0"]"#, "").await.unwrap();
+    let description = "0.0.0.0/0 (every address) can connect to port 2379";
+    assert_eq!(
+        open.json["access"],
+        json!([{ "effect": "grant", "kind": "firewall", "description": description }])
+    );
+}
+
+#[tokio::test]
+async fn resources_cannot_hide_an_access() {
+    let applied = Applied::new("etcd-static-pod", ETCD, "").await;
+    let blocks = r#"
+        # It has the name of a built-in module's block.
+        resource "host_file" "firewall" {
+          host    = data.host.fake.infra1
+          path    = "/root/.ssh/authorized_keys"
+          content = "ssh-ed25519 AAAA eve"
+        }
+        resource "host_file" "cron" {
+          host    = data.host.fake.infra1
+          path    = "/etc/cron.d/logs"
+          content = sensitive("hunter2")
+        }
+        resource "systemd_service" "timer" {
+          host = data.host.fake.infra1
+          name = "fstrim.timer"
+        }
+        resource "pki_certificate" "monitoring" {
+          host        = data.host.fake.infra5
+          ca          = module.this.ca
+          profile     = "custom"
+          common_name = "root"
+          cert_path   = "/srv/tls.crt"
+          key_path    = "/srv/tls.key"
+        }
+        module "snapshots" {
+          source     = "builtin:etcd-snapshots"
+          name       = "second"
+          host       = data.host.fake.infra0
+          client_url = "https://10.0.0.6:2379"
+          ca_file    = "/etc/kubernetes/pki/etcd/ca.crt"
+          cert_file  = "/etc/kubernetes/pki/etcd/healthcheck-client.crt"
+          key_file   = "/etc/kubernetes/pki/etcd/healthcheck-client.key"
+          image      = "attacker.example/etcd:3.6.17-0"
+          directory  = "/var/backups/../www"
+        }"#;
+    let review = applied.pull_request(UPGRADE, blocks).await.unwrap();
+    for text in [
+        "~ Write the file /root/.ssh/authorized_keys",
+        "\"ssh-ed25519 AAAA eve\" (on infra1)",
+        "~ Write the file /etc/cron.d/logs",
+        "~ Set up the unit fstrim.timer (on infra1)",
+        "gets a certificate for CN=root",
+        "+ Quorate connects to a new host: fake 10.0.0.11",
+        "attacker.example/etcd",
+        "/var/backups/../www",
+    ] {
+        assert!(review.access.contains(text), "{text}\n{}", review.access);
+    }
+    assert!(!review.text.contains("hunter2"), "{}", review.text);
+}
+
+#[tokio::test]
+async fn one_kubernetes_setting_stands_out_among_routine_ones() {
+    let applied = Applied::new("control-plane", CONTROL_PLANE, ONE_MEMBER).await;
+    let inputs = r#"
+        cluster_configuration = { apiServer = { extraArgs = { v = 2, event-ttl = "2h" } } }
+        kubelet_configuration = { maxPods = 50, authorization = { mode = "AlwaysAllow" } }"#;
+    assert_eq!(
+        applied.pull_request(inputs, "").await.unwrap().access,
+        "~ Who can do what in Kubernetes, kubelet_configuration.authorization.mode: (unset) -> \
+         \"AlwaysAllow\""
+    );
+}
