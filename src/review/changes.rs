@@ -12,7 +12,7 @@ use serde::Serialize;
 use super::access::is_routine;
 use super::schemas::is_member;
 use super::sections::host_of;
-use super::settings::{Baseline, Comparison, KUBERNETES_DOCUMENTS, text};
+use super::settings::{Baseline, Comparison, text};
 use super::{ca_rotation, folded, grouped};
 use crate::wording::text::{count, some_of};
 use ChangeKind::*;
@@ -29,6 +29,9 @@ pub enum ChangeKind {
     ReplaceMember,
     AddMember,
     RemoveMember,
+    ReplaceNode,
+    AddNode,
+    RemoveNode,
     RotateCa,
     Reconfigure,
     Certificates,
@@ -49,7 +52,8 @@ pub struct Change {
     pub description: String,
 }
 
-type Described = (ChangeKind, String);
+/// The kind and the description of a change.
+pub type Described = (ChangeKind, String);
 
 /// Describes the changes to a cluster's objects, which include its members. `is_complete` is false
 /// if the plan may leave out members.
@@ -148,7 +152,7 @@ pub fn settings_outside_clusters(comparisons: &[&Comparison<'_>]) -> Vec<String>
 }
 
 /// Describes each changed setting of an object with its old and new value.
-fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
+pub fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
     let addr = &comparison.object.addr;
     if comparison.after().is_none() {
         return Vec::new();
@@ -165,10 +169,9 @@ fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
         "kubelet_dropin" => (Reconfigure, "the kubelet's".to_owned()),
         _ => (Other, format!("{},", addr.block)),
     };
-    // The field `Access` has the other settings, and the lines for Kubernetes have its documents.
+    // The field `Access` has the other settings.
     settings
         .filter(|setting| is_routine(comparison, setting))
-        .filter(|setting| !KUBERNETES_DOCUMENTS.contains(&setting.attribute.as_str()))
         .map(|setting| (kind, format!("Change {owner} {setting}")))
         .collect()
 }

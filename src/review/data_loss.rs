@@ -12,14 +12,21 @@ use super::sections::host_of;
 use super::settings::text;
 use crate::wording::text::some_of;
 
-/// Lists the directory trees, the snapshots and the keys that the plan permanently deletes.
+/// Lists the directory trees, snapshots, data of pods and keys that the plan permanently deletes.
 pub fn deleted(plan: &Plan) -> Vec<Help> {
     let trees = on_hosts(plan, |_, step| match &step.op {
         Op::RemoveTree { path, what } => Some(format!("{path} ({what})")),
         _ => None,
     });
     let keys = plan.objects.iter().filter_map(|object| lost_key(plan, object));
-    trees.into_iter().chain(pruned_snapshots(plan)).map(Help::from).chain(keys).collect()
+    let drained = plan.disruptions.iter().flat_map(|turn| turn.lost.clone());
+    trees
+        .into_iter()
+        .chain(pruned_snapshots(plan))
+        .chain(drained)
+        .map(Help::from)
+        .chain(keys)
+        .collect()
 }
 
 /// Lists the snapshots that the job will prune only because the plan lowers a limit. The numbers

@@ -10,12 +10,15 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::{Action, Cause, Drift, Plan, PlannedObject};
 use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
+use quorate_providers::kube::fields;
 
 use super::attributes::is_hidden;
+use super::node_changes::is_kubeadm;
 use super::object_diff::mark;
 use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
 use super::sections::{host_label, host_of, is_state_only};
+use super::settings::KUBERNETES_DOCUMENTS;
 use super::value::{Position, connection, is_multi_line, one_line};
 use super::value_diff::{names, push_difference};
 use super::{action, grouped};
@@ -142,8 +145,13 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     let certificate = planned_certificate(&object.addr.block.kind, after);
     // A renew-only plan takes the subject and the names from the state, so show both.
     let shown = if plan.options.goal == Goal::RenewOnly { 2 } else { before.is_none().into() };
-    let notes = action::change_reasons(&object.addr, &object.change).into_iter();
-    let notes = notes.chain(certificate[certificate.len().saturating_sub(shown)..].to_vec());
+    let mut notes = action::change_reasons(&object.addr, &object.change);
+    if is_kubeadm(object) {
+        // The summary lists them as changes.
+        notes.retain(|note| !planned.notes.contains(note));
+    }
+    let notes =
+        notes.into_iter().chain(certificate[certificate.len().saturating_sub(shown)..].to_vec());
     let mut parts: Vec<_> = notes.map(|note| vec![Row::remark(1, note)]).collect();
     if let Some(review) = plan.builtin.get(&object.addr).filter(|review| !review.is_null()) {
         parts.push(review_rows(plan, object, review));
@@ -152,6 +160,9 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     for name in names([before, Some(after)]) {
         let old = non_null_attr(before, name);
         let new = non_null_attr(Some(after), name);
+        if is_repeated_kubernetes_setting(object, name, [old, new]) {
+            continue;
+        }
         let is_wiring = WIRING.contains(&&**name)
             || before.is_none() && WIRING_OF_NEW.contains(&&**name)
             || &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
@@ -160,6 +171,27 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
         }
     }
     parts
+}
+
+/// Returns true for a changed setting of Kubernetes that the plan shows in full elsewhere.
+fn is_repeated_kubernetes_setting(
+    object: &PlannedObject,
+    name: &str,
+    sides: [Option<&Value>; 2],
+) -> bool {
+    let is_document = KUBERNETES_DOCUMENTS.contains(&name);
+    // Each node has a copy of the settings of its `kubeadm_cluster`.
+    if &*object.addr.block.kind == "kubeadm_node" {
+        return is_document || name == "control_plane_files";
+    }
+    if !is_document || object.change.before().is_none() {
+        return false;
+    }
+    // The summary has each changed field, but hides the values of environment variables.
+    sides.into_iter().flatten().all(|yaml| {
+        let fields = yaml.as_str().and_then(fields::of_yaml);
+        fields.is_some_and(|fields| !fields.keys().any(|path| fields::may_be_secret(path)))
+    })
 }
 
 /// Returns an attribute or map element, treating null as absent.

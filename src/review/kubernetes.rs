@@ -15,7 +15,7 @@ pub fn lines(conditions: &[ControlPlaneCondition]) -> Vec<String> {
 }
 
 /// `v1.34.3, 2 of 2 API servers ready, certificates valid until 2027-12-31`
-fn describe(condition: &ControlPlaneCondition) -> String {
+pub fn describe(condition: &ControlPlaneCondition) -> String {
     let ControlPlaneCondition { versions, api_servers, ready, unknown, .. } = condition;
     let mut parts = Vec::new();
     if !versions.is_empty() {

@@ -2,19 +2,23 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::addr::ModuleInstance;
+use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::provider::host_checks::{ControlPlaneCondition, EarlierData};
+use quorate_engine::plan::{Plan, PlannedObject};
+use quorate_engine::provider::host_checks::EarlierData;
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind, Rollout};
 use quorate_engine::scope::Extent;
 use quorate_engine::state::RecipientChange;
 use quorate_engine::value::Value;
-use quorate_engine::world::Host;
+use quorate_engine::world::{Host, Op, UnitVerb};
 use quorate_operations::clients::locked_out;
+use quorate_providers::attrs;
+use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes, settings_outside_clusters};
+use super::control_plane::{self, KubernetesSummary};
+use super::node_changes::is_kubeadm;
 use super::offline::Offline;
 use super::rollout::{self, Turn};
 use super::schemas::is_member;
@@ -22,7 +26,7 @@ use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
     Access, SealedKeys, access, ca_rotation, data_loss, earlier_data, folded, grouped, held_back,
-    kubernetes, new_quorate,
+    new_quorate,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -39,8 +43,7 @@ pub type Field = (&'static str, Vec<String>);
 #[derive(Serialize)]
 pub struct Summary {
     clusters: Vec<ClusterSummary>,
-    #[serde(serialize_with = "control_planes_json")]
-    kubernetes: Vec<ControlPlaneCondition>,
+    kubernetes: Vec<KubernetesSummary>,
     other_changes: Vec<String>,
     safeguards: Vec<String>,
     warnings: Vec<String>,
@@ -62,13 +65,6 @@ pub struct Summary {
 
 fn plain_lines<S: serde::Serializer>(lines: &[Help], serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(lines.iter().map(Help::plain))
-}
-
-fn control_planes_json<S: serde::Serializer>(
-    conditions: &[ControlPlaneCondition],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(conditions.iter().map(kubernetes::to_json))
 }
 
 #[derive(Serialize)]
@@ -102,18 +98,31 @@ impl Summary {
             held_back.push(REMOVAL_NEEDS_QUORUM.to_owned());
         }
         let comparisons = Comparison::all(plan);
+        let OutsideEtcd { of_kubernetes, rest } = OutsideEtcd::of(plan, &modules);
+        let mut kubernetes = KubernetesSummary::all(plan, &of_kubernetes, &comparisons);
+        let mut clusters = Vec::new();
+        for module in &modules {
+            let Some(cluster) = ClusterSummary::of(plan, module, &comparisons) else { continue };
+            if cluster.downtime.is_some() && !cluster.changes.is_empty() {
+                let clients = kubernetes_clients(plan, module);
+                let affected = kubernetes.iter_mut().filter(|user| clients.contains(user.name()));
+                affected.for_each(KubernetesSummary::add_downtime_of_etcd);
+            }
+            clusters.push(cluster);
+        }
+        let mut other_changes = lost_host_changes(plan);
+        if !modules.is_empty() || !kubernetes.is_empty() {
+            other_changes.extend(changes_outside_clusters(&rest));
+        }
+        let rest: BTreeSet<&InstanceAddr> = rest.iter().map(|object| &object.addr).collect();
         let outside: Vec<&Comparison<'_>> = comparisons
             .iter()
-            .filter(|comparison| !modules.iter().any(|module| is_in(comparison.object, module)))
+            .filter(|comparison| rest.contains(&comparison.object.addr))
             .collect();
-        let mut other_changes = other_changes(plan, &modules);
         other_changes.extend(settings_outside_clusters(&outside));
         Summary {
-            clusters: modules
-                .iter()
-                .filter_map(|module| ClusterSummary::of(plan, module, &comparisons))
-                .collect(),
-            kubernetes: plan.control_planes.clone(),
+            clusters,
+            kubernetes,
             other_changes,
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
@@ -162,7 +171,8 @@ impl Summary {
             );
             access.push(invocation.text(advice));
         }
-        let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty());
+        let has_changes = self.clusters.iter().any(|cluster| !cluster.changes.is_empty())
+            || self.kubernetes.iter().any(|cluster| !cluster.changes.is_empty());
         if has_changes || !self.other_changes.is_empty() {
             if access.is_empty() {
                 access.push("No change".to_owned());
@@ -173,7 +183,7 @@ impl Summary {
             if losses.is_empty() && !self.is_files_only {
                 losses.push("None".to_owned());
             }
-            fields.push(("Kubernetes", kubernetes::lines(&self.kubernetes)));
+            fields.extend(self.kubernetes.iter().flat_map(KubernetesSummary::fields));
             fields.push(("Other", self.other_changes.clone()));
             fields.push(("Safeguards", self.safeguards.clone()));
             if !self.warnings.is_empty() {
@@ -209,8 +219,11 @@ impl ClusterSummary {
             plan.rollouts.iter().filter(|rollout| changes_module(plan, rollout, module)).collect();
 
         let is_complete = plan.options.extent == Extent::All && plan.unreached.is_empty();
-        let comparisons: Vec<&Comparison<'_>> =
-            comparisons.iter().filter(|comparison| is_in(comparison.object, module)).collect();
+        let comparisons: Vec<&Comparison<'_>> = comparisons
+            .iter()
+            .filter(|comparison| is_in(comparison.object, module))
+            .filter(|comparison| !is_kubeadm(comparison.object))
+            .collect();
         let mut changes = changes(&objects, &members, &comparisons, probed, is_complete);
         changes.extend(new_quorate::change(plan, &members));
         let has_change = |kind| changes.iter().any(|change| change.kind == kind);
@@ -385,32 +398,48 @@ fn condition(probed: Option<&ClusterCondition>) -> (String, bool) {
     (problem, true)
 }
 
-fn is_kubernetes(object: &PlannedObject) -> bool {
-    object.addr.block.kind.starts_with("kubeadm_") && !object.addr.is_on_lost_host()
+/// The changed objects that belong to no etcd cluster and to no lost host.
+#[derive(Default)]
+struct OutsideEtcd<'p> {
+    /// Each with the name of its Kubernetes cluster.
+    of_kubernetes: Vec<(String, &'p PlannedObject)>,
+    rest: Vec<&'p PlannedObject>,
 }
 
-/// Describes what a plan does to the control planes and nodes of Kubernetes.
-pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
-    let objects = plan.objects.iter().filter(|object| is_kubernetes(object));
-    let planned = objects.clone().filter_map(|object| object.change.planned());
-    // Each node repeats the notes about the settings that all nodes share.
-    let mut shown = BTreeSet::new();
-    let notes = planned.flat_map(|planned| planned.notes.clone());
-    let notes = notes.filter(|note| shown.insert(note.clone()));
-    let joins = objects.filter(|object| &*object.addr.block.kind == "kubeadm_join");
-    let nodes = joins.filter_map(|PlannedObject { change, .. }| {
-        let verb = match change.action() {
-            Action::Create => "add",
-            Action::Replace => "replace",
-            Action::Delete => "remove",
-            Action::Forget => "stop managing",
-            _ => return None,
-        };
-        Some((verb, change.after().or(change.before())?.attr("node_name")?.as_str()?))
-    });
-    let nodes =
-        grouped(nodes).into_iter().map(|(verb, names)| format!("{verb} {}", some_of(names)));
-    notes.chain(nodes).map(|line| format!("Kubernetes: {line}")).collect()
+impl<'p> OutsideEtcd<'p> {
+    fn of(plan: &'p Plan, etcd_modules: &BTreeSet<&ModuleInstance>) -> OutsideEtcd<'p> {
+        let kubeadm = plan.objects.iter().filter(|object| is_kubeadm(object));
+        let kubernetes_modules = kubeadm.map(|object| &object.addr.module).collect();
+        let mut outside = OutsideEtcd::default();
+        for object in &plan.objects {
+            if object.is_unchanged() || object.addr.is_on_lost_host() {
+                continue;
+            }
+            if !is_kubeadm(object) && etcd_modules.iter().any(|module| is_in(object, module)) {
+                continue;
+            }
+            match control_plane::cluster_of(plan, &kubernetes_modules, object) {
+                Some(name) => outside.of_kubernetes.push((name, object)),
+                None => outside.rest.push(object),
+            }
+        }
+        outside
+    }
+}
+
+/// Returns the names of the Kubernetes clusters that store their data in the etcd of a module.
+fn kubernetes_clients(plan: &Plan, etcd: &ModuleInstance) -> BTreeSet<String> {
+    let members = plan.objects.iter().filter(|object| object.addr.module == *etcd);
+    let urls: BTreeSet<&str> =
+        members.filter_map(|member| attrs::text(member.change.before()?, "client_url")).collect();
+    let mut names = BTreeSet::new();
+    for object in plan.objects.iter().filter(|object| is_kubeadm(object)) {
+        let Some(before) = object.change.before() else { continue };
+        if attrs::texts(before, "endpoints").iter().any(|url| urls.contains(url.as_str())) {
+            names.insert(Kubernetes::name_of(&object.addr.module));
+        }
+    }
+    names
 }
 
 /// Describes what happens to each lost host.
@@ -429,17 +458,35 @@ fn lost_host_changes(plan: &Plan) -> Vec<String> {
     lines
 }
 
-/// Describes the changes to Kubernetes, and counts the others that are outside the clusters.
-fn other_changes(plan: &Plan, clusters: &BTreeSet<&ModuleInstance>) -> Vec<String> {
-    let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
-    let mut rest: Vec<&PlannedObject> = changed.filter(|object| !is_kubernetes(object)).collect();
-    let mut lines = kubernetes_changes(plan);
-    lines.extend(lost_host_changes(plan));
-    rest.retain(|object| !object.addr.is_on_lost_host());
-    rest.retain(|object| !clusters.iter().any(|module| is_in(object, module)));
-    if !rest.is_empty() && !clusters.is_empty() {
-        let resources = count(rest.len(), "resource");
-        lines.push(format!("{resources} outside of etcd: {}", folded::actions(&rest)));
+/// Names each unit that these objects restart or stop, and counts the objects that do neither.
+fn changes_outside_clusters(objects: &[&PlannedObject]) -> Vec<String> {
+    let mut interruptions = BTreeSet::new();
+    let mut counted = Vec::new();
+    for &object in objects {
+        let steps = object.change.steps().iter();
+        let own: Vec<(String, &str)> = steps
+            .filter_map(|step| Some((interruption(&step.op)?, &*step.host.as_ref()?.name)))
+            .collect();
+        if own.is_empty() {
+            counted.push(object);
+        }
+        interruptions.extend(own);
+    }
+    let mut lines = Vec::new();
+    for (interruption, hosts) in grouped(interruptions) {
+        lines.push(format!("{interruption} on {}", some_of(hosts)));
+    }
+    if !counted.is_empty() {
+        let resources = count(counted.len(), "resource");
+        lines.push(format!("{resources} outside of etcd: {}", folded::actions(&counted)));
     }
     lines
+}
+
+fn interruption(op: &Op) -> Option<String> {
+    match op {
+        Op::Unit { name, verb: UnitVerb::Restart } => Some(format!("Restart {name}")),
+        Op::Unit { name, verb: UnitVerb::Stop } => Some(format!("Stop {name}")),
+        _ => None,
+    }
 }

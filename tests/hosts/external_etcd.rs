@@ -209,7 +209,7 @@ mod slow {
         workspace.run(&APPLY).expect_exit(0);
         workspace.edit(&steps[0], &steps[1]);
         let rotated = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(rotated.contains("the new CA key replaces kubeadm's copy"), "{rotated}");
+        assert!(rotated.contains("The new CA key replaces kubeadm's copy"), "{rotated}");
         lab::on("h1", "kubeadm certs renew all");
         let renewed = workspace.run(&APPLY).expect_exit(0).out;
         assert!(!renewed.contains("generate RSA"), "{renewed}");

@@ -259,7 +259,7 @@ mod slow {
         let manifests = || ["h3", "h4"].map(|host| read(host, API_SERVER));
         let upgraded = manifests();
         let captured = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(captured.contains("capture the Kubernetes version in the state"), "{captured}");
+        assert!(captured.contains("Capture the Kubernetes version in the state"), "{captured}");
         assert_eq!(manifests(), upgraded);
         workspace.run(&PLAN).expect_exit(0);
 
@@ -276,7 +276,7 @@ mod slow {
         });
         ["h3", "h4"].into_iter().for_each(wait_for_api_server);
         let planned = workspace.run(&PLAN).expect_exit(2).out;
-        assert!(planned.contains("drift in kube-apiserver on h4"), "{planned}");
+        assert!(planned.contains("Drift in kube-apiserver on h4"), "{planned}");
 
         workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
         let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {

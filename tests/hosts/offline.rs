@@ -31,6 +31,10 @@ fn review(json: &str) -> BTreeSet<String> {
             lines.insert(format!("{description}: tolerates {}", turn["tolerance_during"]));
         }
     }
+    for cluster in list(&summary["kubernetes"]) {
+        lines
+            .extend(list(&cluster["changes"]).iter().map(|change| format!("Kubernetes: {change}")));
+    }
     for field in ["other_changes", "set_aside", "deleted", "forgotten_keys"] {
         lines.insert(format!("{field}: {}", summary[field]));
     }

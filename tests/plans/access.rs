@@ -88,7 +88,7 @@ async fn one_kubernetes_setting_stands_out_among_routine_ones() {
         kubelet_configuration = { maxPods = 50, authorization = { mode = "AlwaysAllow" } }"#;
     assert_eq!(
         applied.pull_request(inputs, "").await.unwrap().access,
-        "~ Who can do what in Kubernetes, kubelet_configuration.authorization.mode: (unset) -> \
+        "~ Kubernetes, kubelet_configuration.authorization.mode: (unset) -> \
          \"AlwaysAllow\""
     );
 }

@@ -9,6 +9,7 @@ mod cases;
 #[path = "../../simulator/tests/modules/cluster.rs"]
 mod cluster;
 mod inputs;
+mod kubernetes;
 mod module;
 #[path = "../../simulator/tests/modules/releases.rs"]
 #[expect(dead_code, reason = "these tests need only the data source")]

@@ -62,7 +62,7 @@ pub struct SimulatedCluster {
     dir: tempfile::TempDir,
     env: Arc<Seal>,
     hosts: Arc<Hosts>,
-    fakes: Vec<Arc<Fake>>,
+    pub fakes: Vec<Arc<Fake>>,
     simulation: Arc<Simulation>,
 }
 
@@ -169,7 +169,7 @@ impl SimulatedCluster {
     }
 
     /// Returns the output of `plan`.
-    async fn plan(&self, hcl: &str, options: impl Into<PlanOptions>, now: i64) -> String {
+    pub async fn plan(&self, hcl: &str, options: impl Into<PlanOptions>, now: i64) -> String {
         let mut made = self.run(hcl, options, now, false).await;
         let mut out = Vec::new();
         if let Some(planning) = &made.planning {

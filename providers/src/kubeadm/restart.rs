@@ -46,10 +46,6 @@ pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
     until_another_is_ready(host, nodes).into_iter().chain(restart).collect()
 }
 
-/// What a plan says about the restart of an API server that no other one stands in for.
-pub(super) const DOWNTIME: &str =
-    "DOWNTIME: it is the only API server, so the API is unavailable for about a minute";
-
 /// Returns the `sed` expression that sets `--etcd-servers` in a manifest.
 pub(super) fn set_etcd_servers(servers: &str) -> String {
     format!("s#--etcd-servers=[^ \"']*#--etcd-servers={servers}#")

@@ -140,7 +140,7 @@ pub(super) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut 
     if !is_outdated && !is_rollback {
         return;
     }
-    let note = "kubeadm's ConfigMap gets the members' flags, so that `kubeadm upgrade` keeps them";
+    let note = "give kubeadm's ConfigMap the members' flags, so that `kubeadm upgrade` keeps them";
     planned.notes.push(note.to_owned());
     planned.after =
         attrs::with(&planned.after, [Stacked::kubeadm_member_settings(wanted.digest())]);

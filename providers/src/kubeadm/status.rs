@@ -140,7 +140,12 @@ impl Kubernetes {
 
     /// Returns the address of its module.
     pub fn name(&self) -> String {
-        let name = self.addr.module.to_string();
+        Kubernetes::name_of(&self.addr.module)
+    }
+
+    /// Returns the name of the cluster whose objects are in this module.
+    pub fn name_of(module: &ModuleInstance) -> String {
+        let name = module.to_string();
         if name.is_empty() { "kubernetes".to_owned() } else { name }
     }
 

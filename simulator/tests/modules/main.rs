@@ -270,6 +270,8 @@ struct Planned {
     moves: Vec<String>,
     steps: Vec<String>,
     notes: Vec<String>,
+    /// The turns during which the Kubernetes API is unavailable.
+    api_downtime: Vec<String>,
     safeguards: quorate_engine::plan::Safeguards,
     warnings: String,
     /// All diagnostics of the plan.
@@ -286,6 +288,7 @@ impl Planned {
         let changes = changed.clone().map(|o| format!("{:?} {}", o.change.action(), o.addr));
         let notes = changed.clone().filter_map(|object| object.change.planned());
         let notes = notes.flat_map(|planned| planned.notes.clone());
+        let without_api = planning.plan.disruptions.iter().filter(|turn| turn.is_api_down);
         let steps = changed.flat_map(|o| o.change.steps());
         let mut diagnostics = Diagnostics::default();
         planning.plan.warnings.iter().for_each(|warning| diagnostics.push(warning.clone()));
@@ -296,6 +299,7 @@ impl Planned {
             moves: moves.collect(),
             steps: steps.map(|step| step.op.to_string()).collect(),
             notes: notes.collect(),
+            api_downtime: without_api.map(|turn| turn.description()).collect(),
             warnings: String::new(),
             diagnostics,
             remaining: Vec::new(),

@@ -30,6 +30,9 @@ fn review(plan: Option<&Plan>, diagnostics: &Diagnostics) -> Review {
         }
         return lines;
     };
+    for turn in &plan.disruptions {
+        lines.insert(format!("{} {:?}, API down: {}", turn.name, turn.action, turn.is_api_down));
+    }
     for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
         let addr = &object.addr;
         lines.insert(format!("{:?} {addr}", object.change.action()));
@@ -186,7 +189,7 @@ async fn changes_of_a_control_plane_plan_the_same_offline() {
     for (changed, expected) in [
         (
             config(1, &two).replace("control_plane_endpoint", setting),
-            "restart kube-apiserver on cp1",
+            r#"cp1 Restart(["kube-apiserver"])"#,
         ),
         (
             config(1, &two).replace("control_plane_endpoint", subnet),
@@ -195,7 +198,7 @@ async fn changes_of_a_control_plane_plan_the_same_offline() {
         (config(1, &[two[0], two[1], ("cp2", 3)]), "kubeadm join"),
         (config(1, &[two[1], ("cp2", 3)]), "Delete module.kubernetes.kubeadm_join"),
         (config(1, &[("cp2", 3)]), "refused: Cannot replace all control plane nodes"),
-        (hcl(&[ALL[0], ALL[4]], "") + &control_plane::module(&two), "API servers restart"),
+        (hcl(&[ALL[0], ALL[4]], "") + &control_plane::module(&two), "current etcd endpoints"),
     ] {
         bench.assert_same_offline(&changed, expected).await;
     }

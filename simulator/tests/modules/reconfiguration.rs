@@ -171,9 +171,9 @@ fn is_selected(step: usize) -> bool {
 #[tokio::test(start_paused = true)]
 async fn settings_reach_every_node_and_restart_only_what_reads_them() {
     let mut cluster = Cluster::new().await;
+    assert_eq!(cluster.bench.plan(&config(AUDIT)).await.api_downtime, [""; 0]);
     let notes = cluster.converge(&config(AUDIT)).await;
-    assert_contains(&notes, r#"set apiServer.certSANs to "k8s.example.org""#);
-    assert!(!notes.contains("drift") && !notes.contains("DOWNTIME"), "{notes}");
+    assert!(!notes.contains("drift"), "{notes}");
     cluster.assert_audits(&[1, 2]);
     assert_contains(&read(&cluster.hosts[3], KUBELET), "maxPods: 50");
     assert_eq!(cluster.restarted(1), ["kube-apiserver", "kube-scheduler", "kubelet"]);
@@ -497,14 +497,15 @@ async fn renewal_of_expired_certificates_is_resumed_after_a_kill_at_any_step() {
 async fn single_node_announces_its_downtime() {
     let cluster = Cluster::new().await;
     cluster.converge(&config_with("cp0 = 1", "", "")).await;
-    let notes = cluster.converge(&config_with("cp0 = 1", "", AUDIT)).await;
-    assert_contains(&notes, "DOWNTIME");
+    let downtime = cluster.bench.plan(&config_with("cp0 = 1", "", AUDIT)).await.api_downtime;
+    assert_contains(&downtime.concat(), "cp0 restarts kube-apiserver");
+    cluster.converge(&config_with("cp0 = 1", "", AUDIT)).await;
     cluster.assert_audits(&[1]);
 
     let with_second_member =
         config_with("cp0 = 1", "", AUDIT).replace(&hcl(&ALL[..1], ""), &hcl(&[ALL[0], ALL[4]], ""));
-    let notes = cluster.bench.plan(&with_second_member).await.notes.join("\n");
-    assert_contains(&notes, "restart kube-apiserver on cp0. DOWNTIME");
+    let downtime = cluster.bench.plan(&with_second_member).await.api_downtime;
+    assert_eq!(downtime, ["cp0 restarts kube-apiserver"]);
 }
 
 #[tokio::test(start_paused = true)]

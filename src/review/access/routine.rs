@@ -194,7 +194,7 @@ fn is_routine_cluster_field(path: &str) -> bool {
     match path.split('.').collect::<Vec<_>>()[..] {
         [_, "extraArgs", flag] => KUBERNETES_FLAGS.contains(&flag),
         [_, "extraEnvs", variable] => GO_VARIABLES.contains(&variable),
-        [_, "extraVolumes", _, "pathType"] | ["networking", _] => true,
+        ["networking", _] => true,
         ["clusterName" | "certificateValidityPeriod"] => true,
         _ => false,
     }

@@ -144,7 +144,7 @@ fn subject(comparison: &Comparison<'_>, setting: &Setting) -> (AccessKind, Strin
         ("pki_certificate", _) => {
             return (Certificate, format!("The certificate {}", own("cert_path")));
         }
-        (kind, _) if kind.starts_with("kube") => (Kubernetes, "Who can do what in Kubernetes"),
+        (kind, _) if kind.starts_with("kube") => (Kubernetes, "Kubernetes"),
         _ => return (Host, addr.config().to_string()),
     };
     (kind, subject.to_owned())

@@ -5,6 +5,7 @@
 
 mod derived;
 mod setting;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -189,7 +190,9 @@ fn document_fields(yaml: &Value) -> Option<Value> {
     if yaml.is_sensitive() {
         return None;
     }
-    let fields = fields::of_yaml(yaml.as_str()?)?.into_iter().map(|(path, value)| {
+    let mut fields = fields::of_yaml(yaml.as_str()?)?;
+    volumes::merge(&mut fields);
+    let fields = fields.into_iter().map(|(path, value)| {
         let value = Value::string(value).sensitive_if(fields::may_be_secret(&path));
         (path, value)
     });

@@ -36,7 +36,17 @@ pub fn render(
 ) -> io::Result<()> {
     let mut groups: Vec<Vec<&Diagnostic>> = Vec::new();
     let mut index: HashMap<_, Vec<usize>> = HashMap::new();
+    let mut located_warnings = HashSet::new();
     for diagnostic in ordered(diagnostics) {
+        // A check of the hosts may find what a line of the configuration is already warned about.
+        if diagnostic.severity == Severity::Warning {
+            let text = (diagnostic.summary, &diagnostic.detail);
+            if diagnostic.span.is_some() {
+                located_warnings.insert(text);
+            } else if located_warnings.contains(&text) {
+                continue;
+            }
+        }
         let alike = index.entry((diagnostic.summary, diagnostic.span)).or_default();
         match alike.iter().find(|group| is_repeat(groups[**group][0], diagnostic)) {
             Some(group) => groups[*group].push(diagnostic),

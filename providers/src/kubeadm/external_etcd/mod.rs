@@ -248,11 +248,9 @@ impl Resource for KubeadmExternalEtcd {
             }
         }
         if !restarted.is_empty() {
-            let names = restarted.join(", ");
-            planned.notes.push(match api_servers.len() {
-                1 => format!("restart kube-apiserver on {names}. {}", restart::DOWNTIME),
-                _ => format!("API servers restart one at a time: {names}"),
-            });
+            planned
+                .notes
+                .push("give the API servers the current etcd endpoints and CAs".to_owned());
         }
 
         // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old

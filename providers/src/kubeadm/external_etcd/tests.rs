@@ -83,15 +83,23 @@ fn unknown_ca_plans_the_same_steps() {
     assert_eq!(change(&first, &later).steps, change(&first, &config(&["1", "2"], "next")).steps);
 }
 
+/// Returns the hosts on which a plan replaces the API server's manifest, in order.
+fn restarted_hosts(planned: &Planned) -> Vec<String> {
+    let moves = planned.steps.iter().filter(
+        |step| matches!(&step.op, quorate_engine::world::Op::Run { argv, .. } if argv[0] == "mv"),
+    );
+    moves.map(|step| step.host.as_ref().unwrap().name.to_string()).collect()
+}
+
 #[test]
 fn interrupted_run_resumes_with_the_api_server_that_is_restarting() {
     let from = config(&["3"], "first");
     let to = config(&["4"], "first");
     let mut found = replies(&to);
     found[QUERIES_PER_NODE + 2] = Reply::Processes(Vec::new());
-    let order = |to: &Value| plan(&from, &found, to, true).unwrap().notes.concat();
-    assert!(order(&to).ends_with(": b"), "{}", order(&to));
-    assert!(order(&config(&["4"], "next")).ends_with(": b, a"));
+    let order = |to: &Value| restarted_hosts(&plan(&from, &found, to, true).unwrap());
+    assert_eq!(order(&to), ["b"]);
+    assert_eq!(order(&config(&["4"], "next")), ["b", "a"]);
 }
 
 #[test]
@@ -116,7 +124,7 @@ fn remaining_node_is_restarted_without_a_refresh_even_if_it_is_renamed() {
     let next =
         attrs::with(&config(&["3"], "next"), [("control_planes", Value::object([("c", node)]))]);
     let planned = crate::testing::plan(&KubeadmExternalEtcd, &next, Some(&created.after)).unwrap();
-    assert_eq!(planned.notes, [format!("restart kube-apiserver on c. {}", restart::DOWNTIME)]);
+    assert_eq!(restarted_hosts(&planned), ["a"]);
 }
 
 #[test]

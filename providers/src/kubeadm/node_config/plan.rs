@@ -17,7 +17,6 @@ use crate::host::files;
 use crate::kube::fields;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
-use crate::kubeadm::restart::DOWNTIME;
 
 /// The inputs of a plan, parsed.
 struct Case<'a> {
@@ -101,7 +100,7 @@ impl Case<'_> {
         let mut notes = Vec::new();
         if !self.is_renewal_only {
             self.check_cgroup_driver(running)?;
-            self.add_changed_settings(&mut work, &mut notes);
+            self.add_changed_settings(&mut work);
             // A misspelled key can have an empty value, which changes no field.
             if self.recorded != self.wanted || self.request.prior.is_none() {
                 self.check_accepted()?;
@@ -130,7 +129,6 @@ impl Case<'_> {
             *planned = Planned::held_back(self.request, rule);
             return Ok(());
         }
-        notes.extend(self.restart_note(&work));
         let procedure = Procedure {
             node: &self.node,
             running,
@@ -181,26 +179,17 @@ impl Case<'_> {
         self.node.address.is_some()
     }
 
-    /// Adds what the configuration changes. The notes are the same for all nodes.
-    fn add_changed_settings(&self, work: &mut Work, notes: &mut Vec<String>) {
+    /// Adds what the configuration changes.
+    fn add_changed_settings(&self, work: &mut Work) {
         let before = self.recorded.cluster_fields();
         let after = self.wanted.cluster_fields();
         for path in fields::differing(&before, &after) {
-            notes.push(fields::describe_change(path, &before, &after));
             add_cluster_field(work, path);
         }
-        let before = self.recorded.kubelet_fields();
-        let after = self.wanted.kubelet_fields();
-        for path in fields::differing(&before, &after) {
-            notes.push(format!(
-                "{} for the kubelets",
-                fields::describe_change(path, &before, &after)
-            ));
+        if self.recorded.kubelet_fields() != self.wanted.kubelet_fields() {
             work.reconfigure_kubelet();
         }
         for path in fields::differing(&self.recorded.files, &self.wanted.files) {
-            let verb = if self.wanted.files.contains_key(path) { "write" } else { "remove" };
-            notes.push(format!("{verb} {path}"));
             self.add_file(work, path);
         }
         // A worker has nothing but its kubelet.
@@ -314,27 +303,6 @@ impl Case<'_> {
         if !self.is_renewal_only && self.condition.obstacle.is_none() {
             work.uploads = true;
         }
-    }
-
-    fn restart_note(&self, work: &Work) -> Option<String> {
-        if !self.is_control_plane() {
-            return Some("restart the kubelets of the workers that change, one at a time".into());
-        }
-        let mut programs: Vec<&str> =
-            work.restarted.iter().map(|component| component.name()).collect();
-        if work.restarts_kubelet {
-            programs.push(KUBELET);
-        }
-        if programs.is_empty() {
-            return None;
-        }
-        let restart = format!("restart {} on {}", programs.join(", "), self.node.node_name);
-        let has_other_nodes = !self.node.other_api_servers.is_empty();
-        Some(match (work.restarted.contains(&Component::ApiServer), has_other_nodes) {
-            (true, true) => format!("{restart}, while another API server is ready"),
-            (true, false) => format!("{restart}. {DOWNTIME}"),
-            (false, _) => restart,
-        })
     }
 
     /// Refuses settings that the node's kubeadm rejects, such as a misspelled key.

@@ -1,0 +1,165 @@
+//! Names the changes to one Kubernetes cluster in an operator's words.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::provider::machines::{Disruption, MachineAction};
+use quorate_providers::kubeadm::{CLUSTER, recovery};
+
+use super::access::is_routine;
+use super::changes::{Change, ChangeKind, Described, of_settings};
+use super::sections::host_of;
+use super::settings::{Comparison, text};
+use super::{folded, grouped};
+use crate::wording::text::{count, some_of};
+
+/// Returns true for an object that configures or runs kubeadm.
+pub fn is_kubeadm(object: &PlannedObject) -> bool {
+    object.addr.block.kind.starts_with("kubeadm_") && !object.addr.is_on_lost_host()
+}
+
+/// Describes what a restore does to Kubernetes. It changes no setting.
+pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
+    let objects: Vec<&PlannedObject> =
+        plan.objects.iter().filter(|object| is_kubeadm(object)).collect();
+    let changes = notes(&objects).into_iter().chain(membership(&objects)).map(|(_, line)| line);
+    let turns = plan.disruptions.iter().filter(|turn| turn.cluster.is_some());
+    let lines = changes.chain(turns.map(Disruption::description));
+    lines.map(|line| format!("Kubernetes: {line}")).collect()
+}
+
+/// Describes the changed `objects` of a cluster, whose nodes take the turns in `order`.
+pub fn changes(
+    objects: &[&PlannedObject],
+    comparisons: &[Comparison<'_>],
+    order: &[Disruption],
+) -> Vec<Change> {
+    let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
+    let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
+    let mut changes = settings(own.filter(|comparison| comparison.old().is_some()));
+    changes.extend(notes(objects));
+    changes.extend(membership(objects));
+    changes.extend(etcd_certificates(objects));
+
+    // Without these lines, a plan that changes only undescribed objects would look empty.
+    if changes.is_empty() {
+        changes.extend(restarts(order));
+    }
+    let mut acting = objects.to_vec();
+    acting.retain(|object| !object.change.steps().is_empty());
+    if changes.is_empty() && !acting.is_empty() {
+        let resources = count(acting.len(), "resource");
+        changes.push((ChangeKind::Other, format!("{resources}: {}", folded::actions(&acting))));
+    }
+    changes.sort_by_key(|(kind, _)| *kind);
+    changes.into_iter().map(|(kind, description)| Change { kind, description }).collect()
+}
+
+/// Describes the changed settings. The values of each appear once: here, or under `Access`.
+fn settings<'c>(comparisons: impl Iterator<Item = &'c Comparison<'c>>) -> Vec<Described> {
+    let mut lines = BTreeSet::new();
+    let mut under_access = BTreeSet::new();
+    for comparison in comparisons {
+        if !is_kubeadm(comparison.object) {
+            lines.extend(of_settings(comparison));
+            continue;
+        }
+        for setting in &comparison.settings {
+            if is_routine(comparison, setting) {
+                lines.insert((ChangeKind::Reconfigure, format!("Change {setting}")));
+            } else {
+                under_access.insert(setting.name());
+            }
+        }
+    }
+    let mut lines: Vec<Described> = lines.into_iter().collect();
+    if !under_access.is_empty() {
+        let settings = count(under_access.len(), "Kubernetes setting");
+        lines.push((ChangeKind::Reconfigure, format!("Change {settings}, listed under Access")));
+    }
+    lines
+}
+
+/// Returns what only the resource types know, such as drift and renewals. Each node repeats the
+/// notes about what all nodes share.
+fn notes(objects: &[&PlannedObject]) -> Vec<Described> {
+    let mut shown = BTreeSet::new();
+    let mut lines = Vec::new();
+    for object in objects.iter().filter(|object| is_kubeadm(object)) {
+        let is_new = is_managed_cluster(object) && object.change.action() == Action::Create;
+        let kind = if is_new { ChangeKind::Create } else { ChangeKind::Reconfigure };
+        for note in object.change.planned().into_iter().flat_map(|planned| &planned.notes) {
+            if shown.insert(note) {
+                lines.push((kind, as_sentence(note)));
+            }
+        }
+    }
+    lines
+}
+
+fn as_sentence(note: &str) -> String {
+    let mut sentence = note.to_owned();
+    if let Some(first) = sentence.get_mut(..1) {
+        first.make_ascii_uppercase();
+    }
+    sentence
+}
+
+/// Returns true for a cluster on whose nodes Quorate runs kubeadm. Of others, it only has the keys.
+fn is_managed_cluster(object: &PlannedObject) -> bool {
+    let attributes = object.change.after().or(object.change.before());
+    &*object.addr.block.kind == CLUSTER && attributes.is_some_and(recovery::is_managed)
+}
+
+/// Describes the nodes that are added, replaced or removed.
+fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
+    let is_destroyed = objects
+        .iter()
+        .any(|object| is_managed_cluster(object) && object.change.action() == Action::Delete);
+    let joins = objects.iter().filter(|object| &*object.addr.block.kind == "kubeadm_join");
+    let nodes = joins.filter_map(|PlannedObject { change, .. }| {
+        let action = match change.action() {
+            Action::Create => (ChangeKind::AddNode, "Add"),
+            Action::Replace => (ChangeKind::ReplaceNode, "Replace"),
+            Action::Delete if is_destroyed => (ChangeKind::Destroy, "Destroy Kubernetes on"),
+            Action::Delete => (ChangeKind::RemoveNode, "Remove"),
+            Action::Forget => (ChangeKind::StopManaging, "Stop managing"),
+            _ => return None,
+        };
+        Some((action, text(change.after().or(change.before())?, "node_name")?))
+    });
+    let mut lines = Vec::new();
+    for ((kind, verb), names) in grouped(nodes) {
+        let noun = if names.len() == 1 { "node" } else { "nodes" };
+        lines.push((kind, format!("{verb} the {noun} {}", some_of(names))));
+    }
+    lines
+}
+
+/// The first certificate of a node is part of its join.
+fn etcd_certificates(objects: &[&PlannedObject]) -> Option<Described> {
+    let reissued = objects.iter().filter(|PlannedObject { addr, change, .. }| {
+        let stays = change.before().is_some() && change.after().is_some();
+        &*addr.block.kind == "pki_certificate" && stays && !change.steps().is_empty()
+    });
+    let hosts: BTreeSet<&str> = reissued.filter_map(|object| host_of(object)).collect();
+    if hosts.is_empty() {
+        return None;
+    }
+    let line = format!("Issue new etcd client certificates (on {})", some_of(hosts));
+    Some((ChangeKind::Certificates, line))
+}
+
+fn restarts(order: &[Disruption]) -> Option<Described> {
+    let mut programs = BTreeSet::new();
+    for turn in order {
+        if let MachineAction::Restart(names) = &turn.action {
+            programs.extend(names);
+        }
+    }
+    if programs.is_empty() {
+        return None;
+    }
+    Some((ChangeKind::Reconfigure, format!("Restart {} with new settings", some_of(programs))))
+}

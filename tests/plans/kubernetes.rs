@@ -1,0 +1,121 @@
+//! The summary gives a running Kubernetes cluster its own changes, order and downtime.
+
+use quorate_engine::scope::Goal;
+
+use crate::golden;
+use crate::running::{NOW, SimulatedCluster};
+
+const HOSTS: [(&str, &str); 6] = [
+    ("infra0", "10.0.0.6"),
+    ("cp0", "10.0.1.1"),
+    ("cp1", "10.0.1.2"),
+    ("w0", "10.0.1.3"),
+    ("w1", "10.0.1.4"),
+    ("w2", "10.0.1.5"),
+];
+const SECOND_NODE: &str = r#", cp1 = "10.0.1.2""#;
+
+/// The rows of a default terminal.
+const SCREEN: usize = 24;
+
+/// As in `docs/kubernetes.md`.
+const AUDIT: &str = r#"
+    files = { "/etc/kubernetes/audit/policy.yaml" = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n  - level: Metadata\n" }
+    cluster_configuration = {
+      apiServer = {
+        extraArgs = {
+          audit-policy-file = "/etc/kubernetes/audit/policy.yaml"
+          audit-log-path    = "/var/log/kubernetes/audit.log"
+        }
+        extraVolumes = [
+          { name = "audit", hostPath = "/etc/kubernetes/audit", mountPath = "/etc/kubernetes/audit", readOnly = true },
+          { name = "audit-log", hostPath = "/var/log/kubernetes", mountPath = "/var/log/kubernetes", pathType = "DirectoryOrCreate" },
+        ]
+      }
+    }"#;
+
+fn hcl(inputs: &str) -> String {
+    format!(
+        r#"
+        data "host" "all" {{
+          for_each  = toset(["infra0", "cp0", "cp1", "w0", "w1", "w2"])
+          name      = each.key
+          transport = "fake"
+          address   = each.key
+        }}
+        module "etcd" {{
+          source             = "builtin:etcd-static-pod"
+          members            = {{ infra0 = "10.0.0.6" }}
+          hosts              = {{ infra0 = data.host.all["infra0"] }}
+          kubernetes_version = "1.34.1"
+          extra_args         = {{ log-level = "info" }}
+        }}
+        locals {{
+          nodes   = {{ cp0 = "10.0.1.1"{SECOND_NODE} }}
+          workers = {{ w0 = "10.0.1.3", w1 = "10.0.1.4", w2 = "10.0.1.5" }}
+        }}
+        module "kubernetes" {{
+          source  = "builtin:control-plane"
+          etcd    = module.etcd
+          nodes   = local.nodes
+          workers = local.workers
+          hosts   = {{ for name, _ in merge(local.nodes, local.workers) : name => data.host.all[name] }}
+          control_plane_endpoint = "10.0.0.100:6443"
+          {inputs}
+        }}
+        resource "systemd_service" "runtime" {{
+          host       = data.host.all["w0"]
+          name       = "containerd.service"
+          restart_on = {{ configuration = "first" }}
+        }}
+        resource "systemd_service" "proxy" {{
+          host       = data.host.all["w0"]
+          name       = "haproxy.service"
+          restart_on = {{ configuration = "first" }}
+        }}
+        "#
+    )
+}
+
+async fn running(hcl: &str) -> SimulatedCluster {
+    let cluster = SimulatedCluster::of(&HOSTS);
+    for unit in ["containerd.service", "haproxy.service"] {
+        cluster.fakes[3].unit(unit, "active", "enabled", &[]);
+    }
+    let made = cluster.run(hcl, Goal::Converge, NOW, true).await;
+    assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()), "{:?}", made.diagnostics);
+    cluster
+}
+
+fn summary(plan: &str) -> &str {
+    let start = plan.find("Summary").unwrap_or_else(|| panic!("{plan}"));
+    &plan[start..]
+}
+
+#[tokio::test(start_paused = true)]
+async fn changes_of_nodes_have_an_order_and_a_downtime() {
+    let cluster = running(&hcl("")).await;
+    let audit = cluster.plan(&hcl(AUDIT), Goal::Converge, NOW).await;
+    golden("kubernetes-audit", &audit);
+    assert!(summary(&audit).lines().count() <= SCREEN, "{audit}");
+    assert_eq!(audit.matches("audit-log-path").count(), 1, "{audit}");
+
+    for (name, changed, goal) in [
+        ("kubelets", hcl("kubelet_configuration = { maxPods = 200 }"), Goal::Converge),
+        ("services", hcl("").replace("first", "second"), Goal::Converge),
+        ("removal", hcl("").replace(r#", w2 = "10.0.1.5""#, ""), Goal::Converge),
+        ("etcd-restart", hcl("").replace("\"info\"", "\"warn\""), Goal::Converge),
+        ("destroy", hcl(""), Goal::Destroy),
+    ] {
+        let plan = cluster.plan(&changed, goal, NOW).await;
+        golden(&format!("kubernetes-{name}"), summary(&plan));
+        assert!(goal == Goal::Destroy || !plan.contains("outside of etcd"), "{plan}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_of_the_only_api_server_is_downtime() {
+    let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
+    let plan = cluster.plan(&hcl(AUDIT).replace(SECOND_NODE, ""), Goal::Converge, NOW).await;
+    assert!(plan.contains("Downtime    No API server is spare"), "{plan}");
+}
