@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
-use quorate_engine::provider::machines::{Disruption, Drain, MachineAction};
+use quorate_engine::provider::machines::{Disruption, Drain, NoDrain};
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
@@ -183,6 +183,7 @@ fn downtime(
     if sentences.is_empty() { None } else { Some(sentences.join(". ")) }
 }
 
+/// A node that is lost or not registered has no pods that still serve.
 fn stops_pods_without_drain(turn: &Disruption) -> bool {
-    matches!(turn.drain, Drain::Skipped(_)) && !matches!(turn.action, MachineAction::Restart(_))
+    matches!(turn.drain, Drain::Skipped(NoDrain::OnlySchedulable | NoDrain::NoApiServer))
 }

@@ -238,16 +238,16 @@ impl Resource for KubeadmExternalEtcd {
         let api_servers = case.in_restart_order();
         let hosts: Vec<&Host> = api_servers.iter().map(|(_, node)| &*node.host).collect();
         let mark = case.restart_mark();
-        let mut restarted = Vec::new();
+        let mut restarts = false;
         for &(name, node) in &api_servers {
             if case.must_restart(name, node) {
                 let servers = case.wanted.servers(node);
                 planned.steps.extend(restart::steps(&node.host, &hosts, &servers, &mark));
                 etcd_servers.insert(name.clone(), servers);
-                restarted.push(name.as_str());
+                restarts = true;
             }
         }
-        if !restarted.is_empty() {
+        if restarts {
             planned
                 .notes
                 .push("give the API servers the current etcd endpoints and CAs".to_owned());
@@ -255,7 +255,7 @@ impl Resource for KubeadmExternalEtcd {
 
         // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old
         // endpoints back with the next join or upgrade.
-        let updates_config_map = !restarted.is_empty() || case.config_map_may_be_outdated();
+        let updates_config_map = restarts || case.config_map_may_be_outdated();
         if updates_config_map && let Some(host) = hosts.last() {
             check_access(&case.denied)?;
             planned.steps.push(case.wanted.update_kubeadm_config(host));
