@@ -24,27 +24,32 @@ use crate::view::{html, json, markdown, notice};
 #[derive(Clone, Debug, ClapArgs)]
 pub struct ShowArgs {
     /// A saved plan or state file to show instead of the current state.
-    pub file: Option<PathBuf>,
+    #[arg(value_name = "FILE")]
+    pub files: Vec<PathBuf>,
     /// Print JSON.
     #[arg(long)]
     pub json: bool,
     /// Show every attribute and step of a saved plan, also of built-in modules.
-    #[arg(long, requires = "file", conflicts_with_all = ["json", "markdown", "html"])]
+    #[arg(long, requires = "files", conflicts_with_all = ["json", "markdown", "html"])]
     pub verbose: bool,
-    /// Print a saved plan as Markdown for a pull request comment.
-    #[arg(long, requires = "file", conflicts_with_all = ["json", "html"])]
+    /// Print one or more saved plans as Markdown for a pull request comment.
+    #[arg(long, requires = "files", conflicts_with_all = ["json", "html"])]
     pub markdown: bool,
     /// Print a saved plan as a self-contained HTML page.
-    #[arg(long, requires = "file", conflicts_with = "json")]
+    #[arg(long, requires = "files", conflicts_with = "json")]
     pub html: bool,
 }
 
 /// Shows the state or a saved plan.
 pub fn run(context: &mut Context, args: &ShowArgs) -> Result<Exit, Stop> {
-    let state = match &args.file {
-        None => peek(context)?,
-        Some(path) => match read_file(path)? {
-            File::State(_) if args.markdown || args.html => return Err(no_plan(path).into()),
+    if args.markdown {
+        return print_comment(context, &args.files);
+    }
+    let state = match args.files.as_slice() {
+        [] => peek(context)?,
+        [_, _, ..] => return Err(too_many_files().into()),
+        [path] => match read_file(path)? {
+            File::State(_) if args.html => return Err(no_plan(path).into()),
             File::State(state) => *state,
             File::Plan(plan) => return print_plan(context, &plan, args),
         },
@@ -105,15 +110,35 @@ fn no_plan(path: &Path) -> Diagnostic {
     Diagnostic::error("Not a saved plan", detail).help(help)
 }
 
+fn too_many_files() -> Diagnostic {
+    Diagnostic::error("Too many files", "Only Markdown can show several plans together.")
+        .help("Name one file, or add -markdown.")
+}
+
+fn print_comment(context: &mut Context, paths: &[PathBuf]) -> Result<Exit, Stop> {
+    let mut plans = Vec::new();
+    for path in paths {
+        match read_file(path)? {
+            File::State(_) => return Err(no_plan(path).into()),
+            File::Plan(saved) => plans.push(*saved),
+        }
+    }
+    let sources = plans.iter().map(|saved| markdown::Source {
+        plan: &saved.plan,
+        origin: plan_file::origin(saved),
+        notices: notice::saved(&saved.review),
+    });
+    let comment = markdown::render(&sources.collect::<Vec<_>>(), markdown::COMMENT_LIMIT);
+    context.ui.out.write_all(comment.as_bytes())?;
+    Ok(Exit::Success)
+}
+
 fn print_plan(context: &mut Context, saved: &Viewable, args: &ShowArgs) -> Result<Exit, Stop> {
     let Viewable { plan, variables, .. } = saved;
     let origin = plan_file::origin(saved);
     let notices = notice::saved(&saved.review);
     let summary = Summary::of(plan, notices.iter().map(|notice| &*notice.title));
-    if args.markdown {
-        let comment = markdown::render(plan, &origin, &notices, markdown::COMMENT_LIMIT);
-        context.ui.out.write_all(comment.as_bytes())?;
-    } else if args.html {
+    if args.html {
         html::render(plan, &origin, &notices, &mut context.ui.out)?;
     } else if args.json {
         let mut document = json::plan::document(plan, variables, &origin.time, &registry());

@@ -6,7 +6,7 @@ use quorate_engine::quorum::{Cluster, MemberChangeKind, Rollout, Stage, majority
 use quorate_engine::world::Step;
 use serde::Serialize;
 
-use super::grouped;
+use super::{OrderTable, grouped};
 use crate::wording::text::{clean, count};
 
 /// One member change, with the number of failures that the cluster tolerates.
@@ -141,6 +141,22 @@ pub fn downtime(rollout: &Rollout) -> Option<String> {
     let voters = count(rollout.before.voters(), "voting member");
     let names = names.join(" or ");
     Some(format!("The cluster has {voters}, so it is unavailable while {names} restarts"))
+}
+
+/// Returns the same as [`rows`], for a view that aligns the columns itself.
+pub fn table(turns: &[Turn]) -> OrderTable {
+    let row = |(turn, number): (&Turn, usize)| {
+        vec![
+            format!("{number}. {}", turn.description),
+            turn.voters.to_string(),
+            turn.tolerance_during.to_string(),
+            turn.tolerance_after.to_string(),
+        ]
+    };
+    OrderTable {
+        columns: &["Order", "Voters", "Failures tolerated meanwhile", "Afterward"],
+        rows: turns.iter().zip(1..).map(row).collect(),
+    }
 }
 
 /// Returns a table of the changes, each with the fault tolerance after and during it.

@@ -375,7 +375,7 @@ async fn new_cluster_beside_earlier_data_names_restore() {
     let plan = cluster.run(&hcl(""), Goal::Converge, NOW, false).await.planning.unwrap().plan;
     let json = serde_json::to_value(Summary::of(&plan, [])).unwrap();
     assert_eq!(json["clusters"][0]["earlier_data"][1]["snapshots"][1], snapshot);
-    let markdown = markdown::render(&plan, &Default::default(), &[], 60_000);
+    let markdown = markdown::render(&[(&plan).into()], 60_000);
     assert!(markdown.contains(&format!("quorate restore 'infra1:{snapshot}'")), "{markdown}");
 }
 

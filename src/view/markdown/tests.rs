@@ -2,6 +2,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
+use super::diff::diff_line;
 use super::*;
 use crate::view::notice::notices;
 use crate::view::plan::tests::sample::*;
@@ -9,6 +10,15 @@ use crate::view::plan::tests::sample::*;
 fn file(host: &str, text: &str) -> Value {
     let host = Value::object([("name", host.into()), ("transport", "ssh".into())]);
     Value::object([("content", text.into()), ("host", host), ("path", "/etc/a".into())])
+}
+
+fn comment(plan: &Plan, notices: &[Notice], limit: usize) -> String {
+    render(&[Source { notices: notices.to_vec(), ..plan.into() }], limit)
+}
+
+fn named<'a>(directory: &str, plan: &'a Plan) -> Source<'a> {
+    let origin = Origin { directory: directory.to_owned(), ..Origin::default() };
+    Source { origin, ..plan.into() }
 }
 
 fn hundred(text: &str) -> Plan {
@@ -33,7 +43,8 @@ fn comment_has_a_collapsible_section_per_host() {
     output(&mut plan, "url", Some("a".into()), Some("b".into()));
     let dir = "clusters/prod".to_owned();
     let time = "2026-01-01T00:00:00Z".to_owned();
-    let text = render(&plan, &Origin { directory: dir, serial: 7, time }, &[], COMMENT_LIMIT);
+    let origin = Origin { directory: dir, serial: 7, time };
+    let text = render(&[Source { plan: &plan, origin, notices: Vec::new() }], COMMENT_LIMIT);
     let path =
         std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/view/markdown/comment.md");
     snapbox::assert_data_eq!(text, snapbox::Data::read_from(&path, None).raw());
@@ -44,10 +55,10 @@ fn long_comment_is_truncated_with_a_note() {
     let long: String = (0..50).map(|n| format!("line {n} of a long text\n")).collect();
     let plan = hundred(&long);
     for limit in [5_000, 20_000, COMMENT_LIMIT, 1_000_000] {
-        let text = render(&plan, &Origin::default(), &[], limit);
+        let text = comment(&plan, &[], limit);
         assert!(text.chars().count() <= limit, "{limit}");
         assert_eq!(text.contains("This comment was truncated"), limit < 1_000_000, "{limit}");
-        assert!(text.starts_with("### Quorate plan: 100 to add"));
+        assert!(text.contains("| Resources: 100 to add"));
         assert_eq!(text.matches("<details>").count(), text.matches("</details>").count());
     }
 }
@@ -55,7 +66,7 @@ fn long_comment_is_truncated_with_a_note() {
 #[test]
 fn values_cannot_close_the_fence_or_the_section() {
     let object = create("host_file.a", file("h", "x\n```\n</details>\n@all\n````\n"), vec![]);
-    let text = render(&plan([object]), &Origin::default(), &[], COMMENT_LIMIT);
+    let text = comment(&plan([object]), &[], COMMENT_LIMIT);
     assert!(text.contains("`````diff"), "{text}");
     assert_eq!(escape("<b> @all `x` [l](u)"), "&lt;b&gt; &#64;all \\`x\\` \\[l\\](u)");
     assert_eq!(escape("a\u{1b}[2J\n# b"), "a\\\\u001b\\[2J \\# b");
@@ -82,13 +93,13 @@ fn warnings_that_do_not_fit_are_counted() {
         addresses: vec!["m.c".into()],
     };
     let all: Vec<Notice> = (0..100).map(notice).collect();
-    let text = render(&hundred("a\n"), &Origin::default(), &all[..1], COMMENT_LIMIT);
+    let text = comment(&hundred("a\n"), &all[..1], COMMENT_LIMIT);
     let expected = "> m.c: Members are not healthy. number 0 is &lt;wrong&gt;\n";
     assert!(text.contains(expected), "{text}");
-    let text = render(&hundred("a\n"), &Origin::default(), &all, 10_000);
+    let text = comment(&hundred("a\n"), &all, 10_000);
     assert!(text.chars().count() <= 10_000);
     let listed = text.matches("> m.c").count();
-    assert!(text.contains(&format!("> {} more warnings: run", 100 - listed)), "{text}");
+    assert!(text.contains(&format!("Not shown in full: {} warnings", 100 - listed)), "{text}");
 }
 
 #[test]
@@ -107,8 +118,38 @@ fn warning_for_many_objects_is_shown_once() {
 fn oversized_section_lists_its_first_objects() {
     let text: String = (0..50).map(|n| format!("line {n} of a long text\n")).collect();
     let object = |n| create(&format!("host_file.f{n}"), file("h", &format!("{n} {text}")), vec![]);
-    let text = render(&plan((0..2_000).map(object)), &Origin::default(), &[], 10_000);
+    let text = comment(&plan((0..2_000).map(object)), &[], 10_000);
     assert!(text.chars().count() <= 10_000);
     assert!(text.matches("host_file.f").count() > 100, "{text}");
     assert!(text.contains("h (ssh) · 2000 to create (names only)"), "{text}");
+}
+
+#[test]
+fn identical_clusters_share_a_row_and_the_assumptions_appear_once() {
+    let offline = |plan: Plan| Plan { offline: Some(Default::default()), ..plan };
+    let changed = offline(hundred("a\n"));
+    let unchanged = offline(plan([]));
+    let sources = [named("dev", &changed), named("qa", &unchanged), named("prod", &changed)];
+    let text = render(&sources, usize::MAX);
+    assert!(text.starts_with("### Quorate plan: changes to 2 clusters"), "{text}");
+    assert!(text.contains("| dev<br>prod | Resources: 100 to add"), "{text}");
+    assert!(text.contains("| qa | No changes | None | No change |"), "{text}");
+    assert!(!text.contains("Details of qa"), "{text}");
+    for line in ["No host was contacted", "The hosts are as the state records them", "Drift, the"] {
+        assert_eq!(text.matches(line).count(), 1, "{line}: {text}");
+    }
+}
+
+#[test]
+fn first_cluster_leaves_space_for_the_last() {
+    let large = hundred(&"a long line of text\n".repeat(50));
+    let text = render(&[named("dev", &large), named("prod", &large)], COMMENT_LIMIT);
+    let (_, last) = text.split_once("Details of prod").unwrap();
+    assert!(last.contains("a long line of text") && last.contains("was truncated"), "{last}");
+}
+
+#[test]
+fn title_of_a_section_is_escaped_as_html() {
+    let section = syntax::collapsed("a_b</summary>\n\n@all", "");
+    assert!(section.contains("<summary>a_b&lt;/summary&gt;  &#64;all</summary>"), "{section}");
 }

@@ -220,7 +220,7 @@ fn every_change_appears_in_every_format() {
             _ => distinct_values(seed),
         };
         let mut shown = vec![("page", page(&plan))];
-        shown.push(("comment", markdown::render(&plan, &Origin::default(), &[], usize::MAX)));
+        shown.push(("comment", markdown::render(&[(&plan).into()], usize::MAX)));
         let whole = ViewOptions::new(false, 80).with(Detail::Full);
         shown.push(("whole text", text_with(&plan, whole)));
         for (width, color) in [(40, false), (80, true), (80, false), (200, false)] {

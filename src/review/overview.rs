@@ -1,0 +1,22 @@
+//! The parts of a summary that a view can draw as tables.
+
+/// What a plan does to all its clusters and control planes. An empty list means "none".
+#[derive(Default)]
+pub struct Overview {
+    /// The changes, and those that are held back.
+    pub changes: Vec<String>,
+    /// What becomes unavailable.
+    pub downtime: Vec<String>,
+    /// What is deleted, or no longer served.
+    pub data_loss: Vec<String>,
+    /// The order of the changes to each cluster and control plane.
+    pub orders: Vec<OrderTable>,
+}
+
+/// The members or nodes that change, in order.
+pub struct OrderTable {
+    /// The headings of the columns.
+    pub columns: &'static [&'static str],
+    /// A cell for each column.
+    pub rows: Vec<Vec<String>>,
+}

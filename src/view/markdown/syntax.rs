@@ -1,0 +1,60 @@
+//! The parts of GitHub's and GitLab's Markdown that a comment uses.
+
+use crate::wording::text::clean;
+
+/// Returns the size of a text as a Git host counts it.
+pub fn length(text: &str) -> usize {
+    text.chars().count()
+}
+
+/// Returns a table of escaped cells, or nothing if it has no rows.
+pub fn table(columns: &[&str], rows: &[Vec<String>]) -> String {
+    if rows.is_empty() {
+        return String::new();
+    }
+    let mut text = format!("\n| {} |\n|{}\n", columns.join(" | "), "---|".repeat(columns.len()));
+    for cells in rows {
+        text += &format!("| {} |\n", cells.join(" | "));
+    }
+    text
+}
+
+/// Returns a table cell that has these lines.
+pub fn cell(lines: &[impl AsRef<str>]) -> String {
+    let escaped: Vec<String> = lines.iter().map(|line| escape(line.as_ref())).collect();
+    escaped.join("<br>")
+}
+
+/// Returns a collapsed section. The blocks of its body each begin with an empty line.
+pub fn collapsed(title: &str, body: &str) -> String {
+    // The title is inside an HTML block, where a backslash would be shown.
+    format!("\n<details><summary>{}</summary>\n{body}\n</details>\n", escape_html(title))
+}
+
+/// Returns a diff block, whose fence is longer than any run of backticks in the lines.
+pub fn diff_block(lines: &str) -> String {
+    let runs = lines.split(|c| c != '`').map(str::len);
+    let fence = "`".repeat(3.max(runs.max().unwrap_or(0) + 1));
+    format!("\n{fence}diff\n{}{fence}\n", lines.trim_start_matches('\n'))
+}
+
+/// Escapes Markdown, math, HTML and @-mentions, and joins the text into one line.
+pub fn escape(text: &str) -> String {
+    let mut out = String::new();
+    for c in one_line(text).chars() {
+        if "\\`*_[]#|~$".contains(c) {
+            out.push('\\');
+        }
+        out.push(c);
+    }
+    escape_html(&out)
+}
+
+fn escape_html(text: &str) -> String {
+    let text = one_line(text).replace('&', "&amp;");
+    text.replace('<', "&lt;").replace('>', "&gt;").replace('@', "&#64;")
+}
+
+fn one_line(text: &str) -> String {
+    clean(&text.replace(['\n', '\r'], " ")).into_owned()
+}

@@ -1,0 +1,115 @@
+//! The heading and the table that a reviewer reads first.
+
+use super::syntax::{cell, escape, table};
+use super::{Cluster, merged_lines};
+use crate::review::{Access, Effect, grouped, no_changes_sentence, plan_counts};
+use crate::wording::text::count;
+
+/// The number of changes in a row. The cluster's details have all.
+const LISTED_CHANGES: usize = 8;
+
+/// The number of characters of a change in a row.
+const CHANGE_LENGTH: usize = 300;
+
+/// Renders the heading, and a row for each group of clusters with the same changes and access.
+pub fn render(clusters: &[Cluster<'_>]) -> String {
+    let loses_data = clusters.iter().any(|cluster| !cluster.overview.data_loss.is_empty());
+    let mut columns = vec!["Cluster", "Change", "Downtime", "Access"];
+    if loses_data {
+        columns.push("Data loss");
+    }
+    let keyed = clusters.iter().map(|cluster| {
+        let access: Vec<String> = cluster.summary.access().iter().map(access_line).collect();
+        // Otherwise a cluster that stays available would share the downtime cell of others.
+        let stays_available = cluster.overview.downtime.is_empty();
+        ((changes(cluster), access, stays_available), cluster)
+    });
+    let mut rows = Vec::new();
+    for ((changes, access, _), group) in grouped(keyed) {
+        let names: Vec<&str> = group.iter().map(|cluster| cluster.name).collect();
+        let downtime = merged_lines(group.clone(), |cluster| cluster.overview.downtime.clone());
+        let mut row = vec![
+            cell(&names),
+            changes_cell(&changes),
+            cell_or("None", &downtime),
+            cell_or("No change", &access),
+        ];
+        if loses_data {
+            let losses = merged_lines(group, |cluster| cluster.overview.data_loss.clone());
+            row.push(cell_or("None", &losses));
+        }
+        rows.push(row);
+    }
+    format!("### Quorate plan: {}\n{}", heading(clusters), table(&columns, &rows))
+}
+
+/// `changes to 3 clusters · new access · downtime`. It counts no resources, because a routine
+/// upgrade destroys a dozen of them.
+fn heading(clusters: &[Cluster<'_>]) -> String {
+    let changed = clusters.iter().filter(|cluster| !cluster.source.plan.is_no_op()).count();
+    let has_effect = |effect: Effect| {
+        let mut all = clusters.iter().flat_map(|cluster| cluster.summary.access());
+        all.any(|access| access.effect == effect)
+    };
+    let mut parts = Vec::new();
+    if changed > 0 {
+        parts.push(format!("changes to {}", count(changed, "cluster")));
+    }
+    if has_effect(Effect::Grant) {
+        parts.push("new access".to_owned());
+    } else if has_effect(Effect::Change) {
+        parts.push("changed access".to_owned());
+    }
+    if clusters.iter().any(|cluster| !cluster.overview.downtime.is_empty()) {
+        parts.push("downtime".to_owned());
+    }
+    if clusters.iter().any(|cluster| !cluster.overview.data_loss.is_empty()) {
+        parts.push("data loss".to_owned());
+    }
+    if parts.is_empty() { "no changes".to_owned() } else { parts.join(" · ") }
+}
+
+/// Returns the changes of a cluster, or else a line that says why the summary has none.
+fn changes(cluster: &Cluster<'_>) -> Vec<String> {
+    let plan = cluster.source.plan;
+    if !cluster.overview.changes.is_empty() {
+        return cluster.overview.changes.clone();
+    }
+    let line = if plan.objects.iter().any(|object| !object.is_unchanged()) {
+        format!("Resources: {}", plan_counts(plan))
+    } else if !cluster.summary.access().is_empty() {
+        "Only access".to_owned()
+    } else if !plan.is_no_op() {
+        "Only the state or its outputs".to_owned()
+    } else if !plan.failures.is_empty() {
+        no_changes_sentence(plan)
+    } else {
+        "No changes".to_owned()
+    };
+    vec![line]
+}
+
+fn changes_cell(changes: &[String]) -> String {
+    let mut lines = Vec::new();
+    for change in changes.iter().take(LISTED_CHANGES) {
+        let start: String = change.chars().take(CHANGE_LENGTH).collect();
+        lines.push(if start == *change { start } else { format!("{start}…") });
+    }
+    if changes.len() > lines.len() {
+        lines.push(format!("… and {} more, in the details", changes.len() - lines.len()));
+    }
+    cell(&lines)
+}
+
+fn access_line(access: &Access) -> String {
+    let effect = match access.effect {
+        Effect::Grant => "New",
+        Effect::Change => "Changed",
+        Effect::Revoke => "Removed",
+    };
+    format!("**{effect}:** {}", escape(&access.description))
+}
+
+fn cell_or(none: &str, escaped_lines: &[String]) -> String {
+    if escaped_lines.is_empty() { none.to_owned() } else { escaped_lines.join("<br>") }
+}
