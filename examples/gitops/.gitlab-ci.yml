@@ -31,9 +31,25 @@ review:
   tags: [$REVIEW_RUNNER]
   rules:
     - if: $CI_PIPELINE_SOURCE == "merge_request_event"
-  variables: { GIT_DEPTH: "0" } # The base shows which clusters were deleted.
+  variables: { GIT_DEPTH: "0" } # The base shows deleted clusters and changed keys.
   script: ./pipeline review
   artifacts: { when: always, expose_as: Quorate plan, paths: [plans/summary.md] }
+
+# Any branch can name an environment, and then gets those of its variables that are not protected.
+secrets-are-protected:
+  stage: check
+  tags: [$REVIEW_RUNNER]
+  parallel:
+    matrix:
+      - WAVE: [dev, staging, prod]
+  environment: { name: $WAVE-maintain, action: verify }
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "merge_request_event"
+  script: |
+    if [ -n "$SSH_PRIVATE_KEY$AWS_SECRET_ACCESS_KEY$QUORATE_IDENTITY" ]; then
+      echo "Other branches get the secrets of $WAVE. Mark them as protected, and replace them."
+      exit 1
+    fi
 
 .wave:
   rules:
@@ -46,6 +62,12 @@ review:
   environment: { name: $WAVE, action: prepare }
   rules: [!reference [.wave, rules], { when: on_success }]
   dependencies: []
+  before_script:
+    - |
+      if [ -n "$QUORATE_IDENTITY" ]; then
+        echo "This job needs no identity. Give QUORATE_IDENTITY the environment scope $WAVE-*."
+        exit 1
+      fi
   script: ./pipeline plan "$WAVE${CLUSTER:+/$CLUSTER}" "$OPERATION" "$ARGUMENTS"
   # A cluster that fails does not block the others in its wave. The apply then ends the run.
   allow_failure: true
@@ -67,12 +89,22 @@ plan-prod: { extends: .plan, stage: prod, variables: { WAVE: prod } }
 apply-prod: { extends: .apply, stage: prod, variables: { WAVE: prod }, needs: [plan-prod] }
 
 # Add two schedules, with the descriptions "maintain" and "report".
-scheduled:
+.scheduled:
   stage: check
   parallel:
     matrix:
       - WAVE: [dev, staging, prod]
+  script: ./pipeline "$CI_PIPELINE_SCHEDULE_DESCRIPTION" "$WAVE"
+
+# A job gets all variables of its environment, so the one that needs the identity has its own.
+maintain:
+  extends: .scheduled
+  environment: { name: $WAVE-maintain, action: access }
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_PIPELINE_SCHEDULE_DESCRIPTION == "maintain"
+
+report:
+  extends: .scheduled
   environment: { name: $WAVE, action: access }
   rules:
-    - if: $CI_PIPELINE_SOURCE == "schedule"
-  script: ./pipeline "$CI_PIPELINE_SCHEDULE_DESCRIPTION" "$WAVE"
+    - if: $CI_PIPELINE_SOURCE == "schedule" && $CI_PIPELINE_SCHEDULE_DESCRIPTION != "maintain"

@@ -11,14 +11,19 @@ variable "extra_args" {
   description = "Additional etcd flags, without the leading dashes."
 }
 
+# These are the settings that "quorate init" writes. etcd runs as its own user, and its peer port
+# accepts only members.
 module "etcd" {
-  source             = "builtin:etcd-static-pod"
-  etcd_version       = "3.6.17"
-  kubernetes_version = "1.34"
-  host_user          = "root"
-  members            = var.members
-  extra_args         = var.extra_args
-  snapshots          = { schedule = "daily" }
+  source       = "builtin:etcd-systemd"
+  etcd_version = "3.6.17"
+  host_user    = "root"
+  members      = var.members
+
+  # Discards history after 8 hours. Remove this flag if Kubernetes uses the clusters.
+  extra_args = merge({ auto-compaction-retention = "8h" }, var.extra_args)
+
+  # Daily snapshots on each host. Add `s3` or `copy` to store them off the hosts too.
+  snapshots = { schedule = "daily", keep = 7 }
 }
 
 output "endpoints" {

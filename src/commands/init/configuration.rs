@@ -384,6 +384,18 @@ mod tests {
     }
 
     #[test]
+    fn gitops_template_has_the_settings_that_init_writes() {
+        let template = include_str!("../../../examples/gitops/shared/main.hcl");
+        // A cluster of the template can add its own flags.
+        let template = template.replace("merge(", "").replace(", var.extra_args)", "");
+        let template = words(&template).join(" ");
+        assert!(template.contains(Runner::Systemd.module()), "{template}");
+        for input in production_inputs(Runner::Systemd, &EtcdArgs::default(), false).lines() {
+            assert!(template.contains(&words(input).join(" ")), "{input}");
+        }
+    }
+
+    #[test]
     fn invalid_member_arguments_are_rejected() {
         for text in
             ["10.0.0.6", "a=", "=10.0.0.6", "a=localhost", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"]

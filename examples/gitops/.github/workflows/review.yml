@@ -20,7 +20,7 @@ jobs:
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
-          fetch-depth: 2 # The base shows which clusters were deleted.
+          fetch-depth: 2 # The base shows deleted clusters and changed keys.
       - run: .github/install
       - run: ./pipeline review
         env:
@@ -50,8 +50,11 @@ jobs:
         with:
           name: review
       - run: |
-          { echo "<!-- quorate -->"; echo "Planned for $COMMIT:"; echo; head -c 60000 summary.md; } >comment.md
-          [ "$(wc -c <summary.md)" -le 60000 ] || printf '\n\n**Truncated.** See the run.\n' >>comment.md
+          # A part of the summary could look harmless, and lack a new access.
+          if [ "$(wc -c <summary.md)" -gt 65000 ]; then
+            echo "**The plan is too long for a comment.** Read it in the summary of the run." >summary.md
+          fi
+          { echo "<!-- quorate -->"; cat summary.md; echo; echo "Planned for $COMMIT."; } >comment.md
           issues=repos/$GITHUB_REPOSITORY/issues
           id=$(gh api --paginate "$issues/$NUMBER/comments" --jq '.[] |
             select(.user.login == "github-actions[bot]" and (.body | startswith("<!-- quorate -->"))).id' | tail -n 1)

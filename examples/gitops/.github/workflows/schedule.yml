@@ -8,6 +8,7 @@ on:
   workflow_dispatch:
 
 permissions:
+  actions: read # to check the protection of the environments
   contents: read
 
 jobs:
@@ -37,3 +38,8 @@ jobs:
           HEARTBEAT_URL: ${{ secrets.HEARTBEAT_URL }}
       - if: ${{ !cancelled() && env.JOB == 'report' }}
         run: cat plans/summary.md >>"$GITHUB_STEP_SUMMARY"
+      # This comes last, so that a wrong setting never keeps certificates from being renewed.
+      - if: ${{ !cancelled() }}
+        run: .github/check-settings "$WAVE"
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -23,19 +23,17 @@ jobs:
     runs-on: ${{ vars.CLUSTERS_RUNNER || 'ubuntu-24.04' }}
     environment: ${{ inputs.wave }}
     permissions:
-      actions: read # to check the protection of the environment
+      actions: read # to check the protection of the environments
       contents: read
     outputs:
       digest: ${{ steps.show.outputs.DIGEST }}
     steps:
-      # GitHub creates environments without protection.
-      - name: Check that the apply needs an approval
-        run: gh api "repos/$GITHUB_REPOSITORY/environments/$WAVE-apply" --jq '.protection_rules[].type' | grep -x required_reviewers
-        env:
-          GH_TOKEN: ${{ github.token }}
       - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
+      - run: .github/check-settings "$WAVE"
+        env:
+          GH_TOKEN: ${{ github.token }}
       - run: .github/install
       - id: plan
         run: exec ./pipeline plan "$WAVE${CLUSTER:+/$CLUSTER}" "$OPERATION" "$ARGUMENTS"

@@ -1,1 +1,1 @@
-../../../recipients.hcl
+../recipients.hcl
