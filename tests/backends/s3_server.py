@@ -1,5 +1,5 @@
 """An in-memory S3 server with one bucket. Prints its port. Like GCS, it has no bulk delete.
-With the argument "careless", it ignores If-None-Match."""
+With the argument "careless", it ignores If-None-Match. It rejects the access key "expired"."""
 
 import logging
 import sys
@@ -25,6 +25,9 @@ whole = server._server.app
 def limited(environ, start_response):
     if environ["REQUEST_METHOD"] == "POST" and environ["QUERY_STRING"].startswith("delete"):
         start_response("501 Not Implemented", [("Content-Length", "0")])
+        return []
+    if "Credential=expired/" in environ.get("HTTP_AUTHORIZATION", ""):
+        start_response("403 Forbidden", [("Content-Length", "0")])
         return []
     if "careless" in sys.argv:
         environ.pop("HTTP_IF_NONE_MATCH", None)

@@ -20,7 +20,7 @@ identity() { (cd "$work" && QUORATE_IDENTITY=$work/$1.txt quorate init) | sed -n
 ssh-keygen -q -t ed25519 -N '' -f "$work/key"
 cat >"$work/settings" <<END
 export AWS_ENDPOINT_URL_S3=http://127.0.0.1:$(cat "$work/port") LOCK_TIMEOUT=0s
-export QUORATE_ALLOW=root_dir=$work/hosts
+export QUORATE_ALLOW=root_dir=$work/hosts,etcd_mirror=$work/mirror,bucket=https://s3.invalid/backups/etcd
 END
 cat >"$work/secrets" <<END
 export AWS_ACCESS_KEY_ID=ada AWS_SECRET_ACCESS_KEY=hunter2-s3 SSH_PRIVATE_KEY="$(cat "$work/key")"
@@ -37,16 +37,27 @@ undo() { git reset -q --hard HEAD~1; }
 # shellcheck disable=SC1091 # The files are generated.
 as() { (. "$work/settings" && . "$work/secrets" && QUORATE_IDENTITY=$work/$1.txt "${@:2}" >"$work/out" 2>&1); }
 files() { (cd "$work/hosts" && find . -type f -exec sha256sum {} + | sort); }
-manifest() { echo "$work/hosts/$1/etc/kubernetes/manifests/etcd.yaml"; }
-set_quota() { sed -i "s|^  extra_args .*|  extra_args = { quota-backend-bytes = $1 }|" shared/main.hcl; }
+flags_file() { echo "$work/hosts/$1/etc/default/etcd"; }
+# Sets an input of the etcd module: set_input NAME VALUE
+set_input() { sed -i "/^  $1 *=/d; /^  source *= \"builtin:/a\\  $1 = $2" shared/main.hcl; }
+set_quota() { set_input extra_args "{ quota-backend-bytes = $1 }"; }
 
-# Adds a cluster of one member: add_cluster WAVE/PATH MEMBER
+# Adds a release to the mirror, whose binaries never run: add_release VERSION
+add_release() (
+  release=etcd-v$1-linux-amd64
+  mkdir -p "$work/mirror/v$1/$release" && cd "$work/mirror/v$1" || exit
+  for binary in etcd etcdctl etcdutl; do echo "$binary $1" >"$release/$binary"; done
+  tar -czf "$release.tar.gz" "$release" && sha256sum "$release.tar.gz" >SHA256SUMS
+)
+
+# Adds a cluster like the first of its wave: add_cluster WAVE/PATH MEMBER_PREFIX
 add_cluster() {
-  local up
+  local up wave=${1%%/*}
   mkdir -p "clusters/$1"
   up=$(realpath --relative-to="clusters/$1" .)
-  sed "s|dev/eu|$1|; s|dev0|$2|; s|\.\./\.\./\.\.|$up|" clusters/dev/eu/main.hcl >"clusters/$1/cluster.hcl"
-  ln -s "$up/recipients.hcl" "clusters/$1"
+  sed "s|$wave/eu|$1|; s|$wave\([0-9]\)|$2\1|; s|\.\./\.\./\.\.|$up|" \
+    "clusters/$wave/eu/main.hcl" >"clusters/$1/cluster.hcl"
+  ln -sr "clusters/$wave/recipients.hcl" "clusters/$1"
   holds as ada quorate -C "clusters/$1" init
 }
 
@@ -54,7 +65,14 @@ touch "$work/out"
 git init -q -b main "$work/desk"
 cd "$work/desk" || exit
 cp -r "$here/../../examples/gitops/." .
-sed -i "s/\"age1.*/\"$(identity pipeline)\",\n\"$(identity ada)\",\n\"$(identity bob)\", # Bob/" recipients.hcl
+ada=$(identity ada) bob=$(identity bob)
+for wave in dev staging prod; do
+  sed -i "s/\"age1[^\"]*\"\(.*\)/\"$(identity $wave)\"\1\n\"$ada\",\n\"$bob\", # Bob/" \
+    "clusters/$wave/recipients.hcl"
+done
+add_release 3.6.17
+set_input etcd_version '"3.6.17"'
+set_input etcd_mirror "\"$work/mirror\""
 sed -i "s/example-etcd-states/states/; s/\"eu-central-1\"/\"us-east-1\"\n    use_path_style = true/" clusters/*/eu/main.hcl
 sed -i "s|host_user .*|transport = \"directory\"\n  root_dir = \"$work/hosts\"|" shared/main.hcl
 for wave in dev staging prod; do holds as ada quorate -C "clusters/$wave/eu" init; done

@@ -216,6 +216,29 @@ async fn members_restart_one_at_a_time() {
 }
 
 #[tokio::test]
+async fn truncated_comment_keeps_access_downtime_and_data_loss() {
+    let cluster = SimulatedCluster::of(&MEMBERS);
+    let two_members = |extra: &str| hcl(extra).replace(r#", infra2 = "10.0.0.8""#, "");
+    let before = two_members("snapshots = { keep = 7 }\nclients = []");
+    let made = cluster.run(&before, Goal::Converge, NOW, true).await;
+    assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()));
+
+    let networks: Vec<String> = (0..200).map(|number| format!("10.9.{number}.0/24")).collect();
+    let after = two_members(&format!(
+        "snapshots = {{ keep = 2 }}\nclients = {networks:?}\nextra_args = {{ log-level = \"warn\" }}"
+    ));
+    let plan = cluster.run(&after, Goal::Converge, NOW, false).await.planning.unwrap().plan;
+    for limit in [0, 5_000, usize::MAX] {
+        let comment = markdown::render(&[(&plan).into()], limit);
+        assert_eq!(comment.contains("was truncated"), limit < usize::MAX, "{comment}");
+        let top = comment.split("<details>").next().unwrap();
+        assert!(top.contains("new access · downtime · data loss"), "{top}");
+        assert!(top.contains("it is unavailable while") && top.contains("the oldest 5"), "{top}");
+        assert!(networks.iter().all(|network| top.contains(network)), "{top}");
+    }
+}
+
+#[tokio::test]
 async fn membership_and_version_change() {
     let cluster = SimulatedCluster::of(&[MEMBERS.as_slice(), &[("infra3", "10.0.0.9")]].concat());
     let old = hcl("").replace("1.34.1", "1.33");
