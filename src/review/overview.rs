@@ -1,5 +1,7 @@
 //! The parts of a summary that a view can draw as tables.
 
+use super::changes::Change;
+
 /// What a plan does to all its clusters and control planes. An empty list means "none".
 #[derive(Default)]
 pub struct Overview {
@@ -11,6 +13,23 @@ pub struct Overview {
     pub data_loss: Vec<String>,
     /// The order of the changes to each cluster and control plane.
     pub orders: Vec<OrderTable>,
+}
+
+impl Overview {
+    /// Adds the lines of one cluster, after its `subject` if they would be ambiguous without.
+    pub(super) fn add(
+        &mut self,
+        subject: Option<&str>,
+        changes: &[Change],
+        downtime: Option<&str>,
+    ) {
+        let line = |text: &str| match subject {
+            Some(subject) => format!("{subject}: {text}"),
+            None => text.to_owned(),
+        };
+        self.changes.extend(changes.iter().map(|change| line(&change.description)));
+        self.downtime.extend(downtime.map(line));
+    }
 }
 
 /// The members or nodes that change, in order.

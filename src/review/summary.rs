@@ -25,8 +25,8 @@ use super::schemas::is_member;
 use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
-    Access, SealedKeys, access, ca_rotation, data_loss, earlier_data, folded, grouped, held_back,
-    new_quorate,
+    Access, OrderTable, Overview, SealedKeys, access, ca_rotation, data_loss, earlier_data, folded,
+    grouped, held_back, new_quorate,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -143,11 +143,29 @@ impl Summary {
         &self.access
     }
 
-    /// Returns the fields to show, the most important last. There are none if a real plan affects
-    /// no cluster and no access, deletes no data, reaches all hosts and excludes nothing.
-    pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
-        let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
-        fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
+    /// Returns the changes, downtime, data loss and order of all clusters together.
+    pub fn overview(&self) -> Overview {
+        let data_loss = self.losses(&Invocation::default());
+        let mut overview = Overview { data_loss, ..Overview::default() };
+        for cluster in &self.clusters {
+            let subject = if self.clusters.len() > 1 { Some(cluster.name.as_str()) } else { None };
+            overview.add(subject, &cluster.changes, cluster.downtime.as_deref());
+            overview.orders.push(rollout::table(&cluster.order));
+        }
+        for cluster in &self.kubernetes {
+            let subject = if self.kubernetes.len() > 1 { cluster.name() } else { "Kubernetes" };
+            overview.add(Some(subject), &cluster.changes, cluster.downtime.as_deref());
+            let turns = cluster.turns().into_iter().zip(1..);
+            let rows = turns.map(|(turn, number)| vec![format!("{number}. {turn}")]).collect();
+            overview.orders.push(OrderTable { columns: &["Order of the nodes"], rows });
+        }
+        overview.changes.extend(self.other_changes.clone());
+        overview.changes.extend(self.held_back.iter().map(|line| format!("Held back: {line}")));
+        overview
+    }
+
+    /// Describes the data and the keys that are deleted, or that clients no longer see.
+    fn losses(&self, invocation: &Invocation) -> Vec<String> {
         let deleted = self
             .deleted
             .iter()
@@ -160,6 +178,18 @@ impl Summary {
             ));
             losses.push(format!("  {}", invocation.text(keys.export_command.clone())));
         }
+        if self.clusters.iter().any(|cluster| !cluster.earlier_data.is_empty()) {
+            losses.push("The old data is kept, but clients will not see it".to_owned());
+        }
+        losses
+    }
+
+    /// Returns the fields to show, the most important last. There are none if a real plan affects
+    /// no cluster and no access, deletes no data, reaches all hosts and excludes nothing.
+    pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
+        let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
+        fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
+        let mut losses = self.losses(invocation);
         let old_data: Vec<String> = (self.clusters.iter())
             .flat_map(|cluster| earlier_data::lines(&cluster.earlier_data, invocation))
             .collect();
@@ -176,9 +206,6 @@ impl Summary {
         if has_changes || !self.other_changes.is_empty() {
             if access.is_empty() {
                 access.push("No change".to_owned());
-            }
-            if !old_data.is_empty() {
-                losses.push("The old data is kept, but clients will not see it".to_owned());
             }
             if losses.is_empty() && !self.is_files_only {
                 losses.push("None".to_owned());

@@ -95,4 +95,3 @@ pub fn diff_line(row: &Row) -> String {
     };
     format!("{symbol}{:1$}{2}", "", row.indent() + 1, row.text)
 }
-

@@ -45,7 +45,11 @@ impl Space {
     }
 
     /// Calls `render` with one of `shares` equal parts of the space. The rest stays available.
-    pub fn with_share(&mut self, shares: usize, render: impl FnOnce(&mut Space) -> String) -> String {
+    pub fn with_share(
+        &mut self,
+        shares: usize,
+        render: impl FnOnce(&mut Space) -> String,
+    ) -> String {
         let withheld = self.left - self.left / shares.max(1);
         self.left -= withheld;
         let text = render(self);
