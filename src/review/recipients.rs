@@ -73,19 +73,22 @@ fn signing_keys(access: &StateAccess) -> Vec<Access> {
 
 #[cfg(test)]
 mod tests {
+    use quorate_engine::config::Settings;
+    use quorate_engine::state::parse;
+
     use super::*;
+    use crate::keys::state_access;
 
     #[test]
     fn removal_names_the_kubernetes_keys() {
+        let state = parse(include_bytes!("../../state-examples/0.1.0/state.json"), "").unwrap();
         let removed = ["age1bob".to_owned()].into();
-        let exposed_keys = [serde_json::from_str("\"kubeadm_cluster.this\"").unwrap()].into();
-        let plan = Plan {
-            recipients: Some(RecipientChange { removed, ..RecipientChange::default() }),
-            state_access: StateAccess { exposed_keys, ..StateAccess::default() },
-            ..Plan::default()
-        };
-        let text: String = access(&plan).into_iter().map(|entry| entry.description).collect();
-        assert!(text.contains("keep the Kubernetes keys of kubeadm_cluster.this"), "{text}");
-        assert!(!text.contains("rotate"), "{text}");
+        let change = RecipientChange { removed, ..RecipientChange::default() };
+        let mut plan = Plan { recipients: Some(change), ..Plan::default() };
+        plan.state_access = state_access::of(&plan, &state, &Settings::default(), None);
+
+        let lines: Vec<String> = access(&plan).iter().map(Access::line).collect();
+        let line = lines.iter().find(|line| line.contains("keep the Kubernetes keys")).unwrap();
+        assert!(line.ends_with("until you replace that cluster"), "{line}");
     }
 }
