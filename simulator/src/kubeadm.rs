@@ -13,9 +13,9 @@ use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};
 use serde_json::{Value as Json, json};
 
-use super::{Inner, Simulation};
+use super::{Inner, Simulation, kubernetes};
 
-const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
 const CLIENT_CERTIFICATES: [&str; 3] = [
     "/etc/kubernetes/admin.conf",
@@ -100,8 +100,11 @@ impl Config {
         }
         let repository = text(&cluster["imageRepository"]);
         let image = format!("{repository}/{name}:{}", text(&cluster["kubernetesVersion"]));
-        let container =
+        let mut container =
             json!({ "name": name, "image": image, "command": command, "volumeMounts": mounts });
+        let (_, port) = kubernetes::PORTS.into_iter().find(|(known, _)| *known == name).unwrap();
+        container["livenessProbe"]["httpGet"] =
+            json!({ "scheme": "HTTPS", "host": "127.0.0.1", "port": port, "path": "/healthz" });
         yaml::document(&json!({
             "apiVersion": "v1",
             "kind": "Pod",
@@ -132,11 +135,11 @@ fn list(value: &Json) -> impl Iterator<Item = &Json> {
     value.as_array().into_iter().flatten()
 }
 
-fn manifest_path(name: &str) -> String {
+pub(super) fn manifest_path(name: &str) -> String {
     format!("/etc/kubernetes/manifests/{name}.yaml")
 }
 
-fn write(world: &mut World, path: &str, text: String) {
+pub(super) fn write(world: &mut World, path: &str, text: String) {
     let root = || "root".to_owned();
     world.put(path, FakeFile { mode: 0o600, owner: root(), group: root(), content: text.into() });
 }
@@ -236,6 +239,10 @@ impl Inner {
         let mut config = Config::parse(text.unwrap_or("{}"));
         let now = self.kubeadm_time(host);
         let validity = now..now + YEAR;
+        if let ["init" | "join"] = command {
+            let name = config.node["nodeRegistration"]["name"].as_str().unwrap_or(host);
+            kubernetes::register(world, name);
+        }
         match command {
             ["init"] => {
                 let mut uploaded = config.settings.clone();

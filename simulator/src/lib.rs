@@ -15,6 +15,7 @@ mod firewall;
 mod hand_made;
 mod host;
 mod kubeadm;
+mod kubernetes;
 mod reboot;
 mod revocation;
 mod start;
@@ -52,6 +53,7 @@ pub use self::data::revision;
 pub use self::events::SwappedField;
 pub use self::firewall::{FIREWALL_UNIT, FirewallRules};
 pub use self::kubeadm::ConfigMaps;
+pub use self::kubernetes::Kubernetes;
 pub use self::transfer::Transfer;
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
@@ -90,6 +92,7 @@ struct Inner {
     api_servers: BTreeMap<String, ApiServer>,
     /// kubeadm's ConfigMaps, once `kubeadm init` has run.
     config_maps: Option<ConfigMaps>,
+    kubernetes: Kubernetes,
     /// Hosts whose members time out on requests.
     overloaded: BTreeSet<String>,
     /// By host, its snapshot transfer, the last PID before it, and whether it affects all PIDs.
@@ -360,6 +363,7 @@ impl Inner {
 
     fn observe_host(&mut self, host: &str, world: &World) {
         self.run_api_server(host, world);
+        self.kubernetes.observe(host, world);
         self.run_firewall(host, world);
         let data = world.files.iter().filter(|(path, _)| path.ends_with("/member/id"));
         let text = data.map(|(_, file)| String::from_utf8_lossy(&file.content).into_owned());
@@ -637,6 +641,7 @@ impl ServiceSimulator for Simulation {
     }
 
     fn after_command(&self, host: &str, world: &mut World, argv: &[String]) {
+        self.inner().kubernetes.run_command(argv);
         self.inner().run_command(host, world, argv);
     }
 
@@ -651,6 +656,9 @@ impl ServiceSimulator for Simulation {
 
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply> {
         if let Some(reply) = data::ask_temporary_etcd(world, query) {
+            return Some(reply);
+        }
+        if let Some(reply) = self.inner().kubernetes_answer(host, world, query) {
             return Some(reply);
         }
         if let Some(reply) = kubeadm::answer(world, query) {

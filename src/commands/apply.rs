@@ -9,7 +9,7 @@ use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
-use quorate_engine::diag::{Diagnostic, Diagnostics, Fault};
+use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Plan, Planning, Schedule};
@@ -358,7 +358,10 @@ impl Work<'_> {
             context.diagnostics.retain(|diagnostic| !is_from_plan(diagnostic));
         }
         for finding in current {
-            context.diagnostics.push(finding);
+            // Kubernetes takes a while to follow a repair of etcd or a renewal, which has succeeded
+            // all the same. A change that Kubernetes has to survive has waited at a gate.
+            let is_excused = finding.kind == Some(ErrorKind::KubernetesDown);
+            context.diagnostics.push(if is_excused { finding.as_warning() } else { finding });
         }
     }
 

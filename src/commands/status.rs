@@ -150,6 +150,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             let has_advice = !findings.is_empty() || !recommendations.is_empty();
             lines.extend(steps_without_state(&clusters, destination, has_advice));
         }
+        lines.extend(crate::run::condition::outages(&kubernetes, &clusters));
         crate::run::condition::write(&mut context.ui.last_page(), &lines)?;
     }
 

@@ -14,17 +14,27 @@ pub fn lines(conditions: &[ControlPlaneCondition]) -> Vec<String> {
     conditions.iter().map(line).collect()
 }
 
-/// `v1.34.3, 2 of 2 API servers ready, certificates valid until 2027-12-31`
+/// `v1.34.3, 2 of 2 API servers ready, 4 of 4 nodes ready, certificates valid until 2027-12-31`
 pub fn describe(condition: &ControlPlaneCondition) -> String {
     let ControlPlaneCondition { versions, api_servers, ready, unknown, .. } = condition;
     let mut parts = Vec::new();
+    if condition.outage.is_some() {
+        parts.push("DOWN".to_owned());
+    }
     if !versions.is_empty() {
         let versions: Vec<String> = versions.iter().map(|version| format!("v{version}")).collect();
         parts.push(versions.join(" and "));
     }
-    parts.push(format!("{ready} of {} ready", count(*api_servers, "API server")));
+    // `status HOST` on a worker knows of none.
+    if *api_servers > 0 {
+        parts.push(format!("{ready} of {} ready", count(*api_servers, "API server")));
+    }
     if *unknown > 0 {
         parts.push(format!("{unknown} unknown"));
+    }
+    if let Some(nodes) = condition.nodes {
+        let cause = if nodes.lacks_cni { " (no CNI is installed)" } else { "" };
+        parts.push(format!("{} of {} ready{cause}", nodes.ready, count(nodes.total, "node")));
     }
     if let Some(expiry) = condition.next_expiry {
         parts.push(format!("certificates valid until {:.10}", rfc3339(expiry)));
@@ -40,6 +50,8 @@ pub fn to_json(condition: &ControlPlaneCondition) -> Json {
         "api_servers": condition.api_servers,
         "ready": condition.ready,
         "unknown": condition.unknown,
+        "node_counts": condition.nodes,
+        "outage": condition.outage,
         "next_expiry": condition.next_expiry.map(rfc3339),
     })
 }
@@ -57,6 +69,8 @@ mod tests {
             ready: 2,
             unknown: 0,
             next_expiry: Some(1_767_225_600),
+            nodes: None,
+            outage: None,
         };
         let line = "v1.34.3, 2 of 2 API servers ready, certificates valid until 2026-01-01";
         assert_eq!(lines(std::slice::from_ref(&healthy)), [line]);
@@ -67,6 +81,8 @@ mod tests {
             ready: 0,
             unknown: 1,
             next_expiry: None,
+            nodes: None,
+            outage: None,
         };
         let other = "module.b: 0 of 1 API server ready, 1 unknown";
         assert_eq!(lines(&[healthy, unreachable]), [&format!("module.a: {line}"), other]);

@@ -107,6 +107,20 @@ pub fn of_kubernetes(clusters: &[Kubernetes]) -> Vec<Help> {
     lines.map(|line| format!("Kubernetes: {}.", clean(&line)).into()).collect()
 }
 
+/// Returns a line for each Kubernetes cluster that is down. It is the last that `status` prints, so
+/// it must not lead away from an `etcd` cluster that has lost quorum.
+pub fn outages(clusters: &[Kubernetes], etcd: &[ClusterStatus]) -> Vec<Help> {
+    let has_quorum = |cluster: &ClusterStatus| cluster.fault_tolerance().is_some();
+    let is_etcd_down = !etcd.is_empty() && !etcd.iter().any(has_quorum);
+    let advice = if is_etcd_down { " Recover etcd first." } else { "" };
+    let line = |cluster: &Kubernetes| -> Option<Help> {
+        let name = if clusters.len() > 1 { cluster.name() } else { "Kubernetes".to_owned() };
+        let line = format!("{name} is down: {}.{advice}", cluster.condition().outage?);
+        Some(clean(&line).into_owned().into())
+    };
+    clusters.iter().filter_map(line).collect()
+}
+
 /// Contacts no host that has not changed.
 async fn query_members(
     hosts: &Hosts,

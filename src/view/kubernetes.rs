@@ -3,6 +3,7 @@
 use std::io;
 
 use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
+use quorate_providers::kubeadm::health::Part;
 use quorate_providers::kubeadm::status::{Kubernetes, Node, Readiness};
 use serde_json::{Value as Json, json};
 
@@ -10,7 +11,11 @@ use super::page::{Page, Tone};
 use super::status::{aligned, days_left, time_left};
 use crate::wording::text::{clean, rfc3339};
 
-/// Writes one table row per node, with the certificate that expires first.
+/// The most nodes in the table of `status`, which has to fit a screen.
+const MAX_ROWS: usize = 8;
+
+/// Writes a table of the nodes, with the certificate that expires first. In a large cluster, the
+/// control plane and the nodes that are not ready have precedence.
 pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::Result<()> {
     let row = |node: &Node| {
         let first = node.certificates().iter().min_by_key(|certificate| certificate.not_after);
@@ -19,13 +24,40 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
         [
             node.name.clone(),
             if node.is_control_plane { "control plane" } else { "worker" }.to_owned(),
+            status(cluster, node).to_owned(),
             api_server(node).unwrap_or_default().to_owned(),
-            node.version().unwrap_or_default().to_owned(),
+            version(cluster, node).unwrap_or_default().to_owned(),
             expiry.unwrap_or_else(|| "unknown".to_owned()),
         ]
     };
-    let rows: Vec<_> = cluster.nodes.iter().map(row).collect();
-    write_table(page, cluster, ["NODE", "ROLE", "API SERVER", "VERSION", "CERT EXPIRES"], &rows)
+    let mut nodes: Vec<&Node> = cluster.nodes.iter().collect();
+    nodes.sort_by_cached_key(|node| (!node.is_control_plane, status(cluster, node) == "ready"));
+    let rows: Vec<_> = nodes.into_iter().take(MAX_ROWS).map(row).collect();
+    let titles = ["NODE", "ROLE", "STATUS", "API SERVER", "VERSION", "CERT EXPIRES"];
+    write_table(page, cluster, titles, &rows)?;
+    match cluster.nodes.len().max(cluster.objects().len()) - rows.len() {
+        0 => Ok(()),
+        more => page.line(format!("  and {more} more")),
+    }
+}
+
+/// Describes whether a node can run pods.
+fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
+    if node.failure(Part::Kubelet).is_some() || node.failure(Part::Node).is_some() {
+        return "not ready";
+    }
+    match cluster.object_of(node) {
+        None => "unknown",
+        Some(object) if object.lacks_network => "no CNI",
+        Some(object) if object.readiness != Readiness::Ready => "not ready",
+        Some(object) if object.is_cordoned => "cordoned",
+        Some(_) => "ready",
+    }
+}
+
+/// Returns the version of a node's API server, or else that of its kubelet.
+fn version<'c>(cluster: &'c Kubernetes, node: &'c Node) -> Option<&'c str> {
+    node.version().or_else(|| cluster.object_of(node)?.version.as_deref())
 }
 
 /// Writes one table row per certificate or kubeconfig.
@@ -50,17 +82,20 @@ pub fn write_certificates(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -
     )
 }
 
-fn write_table(
+fn write_table<const N: usize>(
     page: &mut Page<'_>,
     cluster: &Kubernetes,
-    titles: [&str; 5],
-    rows: &[[String; 5]],
+    titles: [&str; N],
+    rows: &[[String; N]],
 ) -> io::Result<()> {
     if rows.is_empty() {
         return Ok(());
     }
     page.gap()?;
-    let title = format!("Kubernetes nodes of {}:", cluster.name());
+    let title = match cluster.addr {
+        Some(_) => format!("Kubernetes nodes of {}:", cluster.name()),
+        None => "Kubernetes nodes:".to_owned(),
+    };
     page.line(page.paint(Tone::Bold, clean(&title)))?;
     page.gap()?;
     aligned(titles, rows).iter().try_for_each(|line| page.line(clean(line)))
@@ -96,7 +131,8 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
             "name": node.name,
             "is_control_plane": node.is_control_plane,
             "api_server": api_server(node),
-            "version": node.version(),
+            "status": status(cluster, node),
+            "version": version(cluster, node),
             "error": node.report.as_ref().err(),
             "certificates": node.certificates().iter().map(certificate).collect::<Vec<_>>(),
         })
@@ -104,4 +140,36 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
     let mut document = crate::review::kubernetes::to_json(&cluster.condition());
     document["nodes"] = cluster.nodes.iter().map(node).collect();
     document
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::world::Host;
+    use quorate_providers::kubeadm::health::nodes::NodeObject;
+
+    use super::super::page::ViewOptions;
+    use super::*;
+
+    #[test]
+    fn table_of_500_nodes_is_short_and_has_the_one_that_is_not_ready() {
+        let mut cluster = Kubernetes::empty(None);
+        let mut objects = Vec::new();
+        for number in 0..500 {
+            let name = format!("node{number}");
+            let status = if number == 400 { "False" } else { "True" };
+            objects.push(NodeObject::of(&json!({
+                "metadata": { "name": name },
+                "status": { "conditions": [{ "type": "Ready", "status": status }] },
+            })));
+            let host = Host { name: name.as_str().into(), connection: "{}".into() };
+            let report = Err(String::new());
+            cluster.nodes.push(Node { name, host, is_control_plane: number < 3, report });
+        }
+        cluster.objects = Some(Ok(objects));
+        let mut out = Vec::new();
+        write_nodes(&mut Page::new(&mut out, ViewOptions::new(false, 100)), &cluster, 0).unwrap();
+        let table = String::from_utf8(out).unwrap();
+        assert!(table.lines().count() <= 13, "{table}");
+        assert!(table.contains("node400") && table.ends_with("and 492 more\n"), "{table}");
+    }
 }

@@ -60,6 +60,7 @@ mod snapshots;
 mod ssh_connections;
 mod timing;
 mod traffic;
+mod unhealthy_kubernetes;
 mod versions;
 mod workspace;
 mod yaml_settings;

@@ -166,6 +166,7 @@ impl Directory {
             | Query::ProcessSettings { .. }
             | Query::Usage { .. }
             | Query::Runs { .. }
+            | Query::Clock
             | Query::Connections { .. }
             | Query::Firewalls
             | Query::Http { .. }

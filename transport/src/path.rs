@@ -1,6 +1,6 @@
 //! Validates and manipulates paths on hosts.
 
-use quorate_engine::world::{Op, Query, WorldError};
+use quorate_engine::world::{Op, ProcessOf, Query, WorldError};
 
 use super::error;
 
@@ -92,7 +92,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Locked { path }
     | Query::ProcessSettings { path, .. }
     | Query::Usage { path, .. }
-    | Query::Runs { path, .. }
+    | Query::Runs { process: ProcessOf::Lock(path), .. }
     | Query::MissingMount { path }
     | Query::Disk { path }
     | Query::OtherOwner { path, .. }

@@ -289,7 +289,7 @@ impl Fake {
                 Ok(world.runs.clone().map_or(Reply::Absent, |runs| Reply::Runs(Box::new(runs))))
             }
             // A simulator overrides this response.
-            Query::Connections { .. } => Ok(Reply::Absent),
+            Query::Connections { .. } | Query::Clock => Ok(Reply::Absent),
             Query::Firewalls => Ok(Reply::Firewalls(world.firewalls.clone())),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
@@ -786,9 +786,9 @@ impl Machine for Fake {
             return Some(Err(self.unreachable()));
         }
         // The real client answers it, because it only combines other queries.
-        let combining = ["InEffect", "NodeConfig", "Startup"];
+        let combining = ["Health", "InEffect", "NodeConfig", "Startup"];
         if let Query::Api { request } = query
-            && combining.iter().any(|call| request["api_server"][call].is_object())
+            && combining.iter().any(|call| request["api_server"].get(call).is_some())
         {
             return None;
         }

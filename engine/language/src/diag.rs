@@ -49,6 +49,8 @@ pub enum ErrorKind {
     NoQuorum,
     /// The members of a cluster have different data.
     InconsistentData,
+    /// Kubernetes does not work.
+    KubernetesDown,
 }
 
 /// An error or warning for the user.

@@ -68,6 +68,21 @@ pub struct ControlPlaneCondition {
     pub unknown: usize,
     /// When the first certificate on any of its nodes expires, as Unix time.
     pub next_expiry: Option<i64>,
+    /// Its Node objects, if they could be listed.
+    pub nodes: Option<NodeCounts>,
+    /// What is down and why, if Kubernetes does not work.
+    pub outage: Option<String>,
+}
+
+/// The Node objects of a Kubernetes cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeCounts {
+    /// How many there are.
+    pub total: usize,
+    /// How many of them are ready.
+    pub ready: usize,
+    /// True if they wait for a CNI to be installed.
+    pub lacks_cni: bool,
 }
 
 /// What the checks have found before a plan or after an apply.

@@ -3,6 +3,17 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
+/// What identifies the process of a service.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ProcessOf {
+    /// It locks the file at this absolute path, as etcd does its database.
+    Lock(String),
+    /// It runs the executable with this file name.
+    Executable(String),
+}
+
 /// The current and the last run of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Runs {

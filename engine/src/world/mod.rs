@@ -27,7 +27,9 @@ use crate::diag::{Diagnostic, ErrorKind};
 use crate::value::{Text, Value};
 
 pub use content::{Content, LocalFile};
-pub use evidence::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
+pub use evidence::{
+    Connection, EndedRun, Ending, Firewall, ProcessOf, RunningProcess, Runs, Stall,
+};
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
 pub use in_effect::{EffectRequirement, KubeletSetting};
@@ -244,9 +246,11 @@ pub enum Query {
         unit: String,
         /// The name of the pod, as for [`Query::Log`].
         pod: Option<String>,
-        /// The absolute path of a file that the service's process locks.
-        path: String,
+        /// How to find the service's process.
+        process: ProcessOf,
     },
+    /// The host's Unix time. [`Reply::Value`] with the seconds as text, or `Absent`.
+    Clock,
     /// Whether TCP connections can be opened. [`Reply::Connections`], or `Absent` if the host
     /// cannot tell.
     Connections {

@@ -11,8 +11,8 @@ use super::member_checks::{self as member, Cause};
 use super::problem::Problem;
 use super::view::View;
 use super::{
-    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, quorum,
-    recommendations, start_checks,
+    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, node_checks,
+    quorum, recommendations, start_checks,
 };
 
 /// How a finding affects the exit status.
@@ -218,6 +218,14 @@ pub const CHECKS: &[Check] = &[
         meaning: "A [certificate or kubeconfig](kubernetes.md#check-the-nodes) of a Kubernetes \
                   node has expired.",
         run: kubernetes::expired,
+    },
+    Check {
+        name: "kubernetes_down",
+        severity: Failure,
+        in_plan: true,
+        meaning: "Kubernetes [does not work](kubernetes.md#what-healthy-means): it lacks a ready \
+                  API server, its endpoint, its controllers, its scheduler or a ready node.",
+        run: node_checks::down,
     },
     Check {
         name: "member_killed",
@@ -433,11 +441,47 @@ pub const CHECKS: &[Check] = &[
         run: kubernetes::expiring,
     },
     Check {
+        name: "endpoint_unreachable",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The control plane endpoint does not answer from a node.",
+        run: node_checks::endpoint_unreachable,
+    },
+    Check {
         name: "api_server_not_ready",
         severity: Warning,
-        in_plan: false,
-        meaning: "The API server of a control plane node is not running, or `/readyz` fails.",
-        run: kubernetes::api_server_not_ready,
+        in_plan: true,
+        meaning: "An API server is not running, or fails `/readyz` or the kubelet's probes.",
+        run: node_checks::api_server_not_ready,
+    },
+    Check {
+        name: "component_not_ready",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A controller manager or scheduler is not running, fails the kubelet's probes, \
+                  or cannot read its lease.",
+        run: node_checks::component_not_ready,
+    },
+    Check {
+        name: "node_not_ready",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A Node is not ready or not registered, or its kubelet is down.",
+        run: node_checks::node_not_ready,
+    },
+    Check {
+        name: "node_under_pressure",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A Node is short of disk space, memory or process IDs.",
+        run: node_checks::node_under_pressure,
+    },
+    Check {
+        name: "cni_missing",
+        severity: Warning,
+        in_plan: true,
+        meaning: "The nodes are not ready only because no pod network is installed.",
+        run: node_checks::cni_missing,
     },
     Check {
         name: "kubernetes_keys_not_captured",

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use quorate_engine::quorum::ClusterId;
-use quorate_engine::world::{EndedRun, Ending, Look, Query, Reply, Runs, Stall, join_all};
+use quorate_engine::world::{
+    EndedRun, Ending, Look, ProcessOf, Query, Reply, Runs, Stall, join_all,
+};
 use quorate_providers::advice::Advice;
 use quorate_providers::etcd::spec::data_dir;
 use quorate_providers::etcd::topology::exchange::{Ask, in_one_round_trip};
@@ -156,7 +158,8 @@ async fn of_member<'o>(
 
 fn read_runs(Observation { member, .. }: &Observation, ask: &mut Ask<'_>) -> Runs {
     let Query::Log { unit, pod, .. } = member.log.clone() else { return Runs::default() };
-    match ask(Query::Runs { unit, pod, path: data_dir::database(&member.data_dir) }) {
+    let process = ProcessOf::Lock(data_dir::database(&member.data_dir));
+    match ask(Query::Runs { unit, pod, process }) {
         Reply::Runs(runs) => *runs,
         _ => Runs::default(),
     }

@@ -1,10 +1,10 @@
-//! The checks of Kubernetes nodes: their API servers, and the certificates of kubeadm and the
-//! kubelet.
+//! The checks of the certificates of kubeadm and the kubelet, and of nodes that cannot be read.
 
 use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
+use quorate_providers::kubeadm::health::Part;
 use quorate_providers::kubeadm::status::{Kubernetes, Node, Readiness};
 use time::Duration;
 
@@ -68,7 +68,7 @@ fn of_certificates(
                 }
             }
         }
-        let witness = Some(cluster.addr.clone());
+        let witness = cluster.addr.clone();
         problems.extend(
             of_cluster.into_iter().map(|problem| Problem { witness: witness.clone(), ..problem }),
         );
@@ -145,26 +145,17 @@ fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate)
     }
 }
 
-pub(super) fn api_server_not_ready(view: &View<'_>) -> Vec<Problem> {
-    let problem = |node: &Node| {
-        let Readiness::NotReady(why) = node.api_server()? else { return None };
-        let detail = format!("The API server of {} is not ready: {why}.", node.name);
-        let help = help!(
-            "If etcd is healthy, check `journalctl -u kubelet` and \
-             /var/log/pods/kube-system_kube-apiserver-* on the node, and run `{}`.",
-            Quorate::Plan.scope(Scope::AsWritten)
-        );
-        Some(Problem::new("API server not ready", detail, help))
-    };
-    view.kubernetes.iter().flat_map(|cluster| &cluster.nodes).filter_map(problem).collect()
-}
-
 /// Reports each node of which something could not be read, with the first cause.
 pub(super) fn not_checked(view: &View<'_>) -> Vec<Problem> {
     let mut causes = BTreeMap::new();
     for node in view.kubernetes.iter().flat_map(|cluster| &cluster.nodes) {
         if let Some(cause) = cause_of_gap(node) {
             causes.insert(node.host.name.clone(), cause);
+        }
+    }
+    for cluster in view.kubernetes {
+        if let Some(Err(why)) = &cluster.objects {
+            causes.insert(cluster.name().into(), format!("Its nodes cannot be listed: {why}."));
         }
     }
     for (host, expiry) in &view.api_servers {
@@ -196,6 +187,18 @@ fn cause_of_gap(node: &Node) -> Option<String> {
     let has_certificate = report.certificates.iter().any(|found| found.file.name == "apiserver");
     if report.version.is_some() && !has_certificate {
         return Some("Its API server has no valid /etc/kubernetes/pki/apiserver.crt.".to_owned());
+    }
+    for (part, verdict) in &report.health.parts {
+        match (&verdict.readiness, part) {
+            // These come from the list of nodes, whose failure is reported once.
+            (_, Part::Node | Part::Resources) => {}
+            // It explains why the later parts are unknown.
+            (Readiness::NotReady(_), _) => return None,
+            (Readiness::Unknown(why), _) => {
+                return Some(format!("The check `{}` got no answer: {why}.", part.name()));
+            }
+            (Readiness::Ready, _) => {}
+        }
     }
     None
 }

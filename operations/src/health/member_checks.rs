@@ -10,7 +10,7 @@ use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::world::{EndedRun, Ending, Firewall, Query, Stall};
 use quorate_providers::advice::{Advice, REPAIR_GUIDE, rebuild_command};
-use quorate_providers::kubelet::failure_log::quotes;
+use quorate_providers::kubelet::failure_log::quotes::{self, SIGKILL};
 
 use super::evidence::{Evidence, StoredData, is_kill};
 use super::host_checks::{mount_missing, wrong_owner};
@@ -18,8 +18,6 @@ use super::peer_links::{Outcome, blocked, command_to_open};
 use super::problem::Problem;
 use super::status::MemberHost;
 use super::view::View;
-
-const SIGKILL: u32 = 9;
 
 /// The kinds of causes. Each has its row in the list of checks.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -98,22 +96,19 @@ fn cause_of(view: &View<'_>, evidence: &Evidence<'_>) -> Option<Cause> {
 
 fn hangs(evidence: &Evidence<'_>) -> Problem {
     let MemberHost { name, host, data_dir, .. } = &evidence.observed.member;
-    let (state, help) = match evidence.stall() {
-        Some(Stall::Suspended) => (
-            "is suspended, by SIGSTOP or a debugger",
-            format!("Detach any debugger, and run this as root on {host}:\n  pkill -CONT -x etcd"),
-        ),
-        Some(Stall::Frozen) => (
-            "is in a frozen cgroup",
-            format!("Thaw it on {host}, with `systemctl thaw` or `ctr -n k8s.io task resume`."),
-        ),
-        Some(Stall::Blocked) | None => (
-            "is blocked on I/O",
-            format!(
-                "Check `dmesg` on {host} for errors of the disk that holds {data_dir}. If a backup \
+    let stall = evidence.stall().unwrap_or(Stall::Blocked);
+    let state = quotes::of_stall(stall);
+    let help = match stall {
+        Stall::Suspended => {
+            format!("Detach any debugger, and run this as root on {host}:\n  pkill -CONT -x etcd")
+        }
+        Stall::Frozen => {
+            format!("Thaw it on {host}, with `systemctl thaw` or `ctr -n k8s.io task resume`.")
+        }
+        Stall::Blocked => format!(
+            "Check `dmesg` on {host} for errors of the disk that holds {data_dir}. If a backup \
                  has frozen that file system, thaw it with `fsfreeze --unfreeze`. A restart does \
                  not help."
-            ),
         ),
     };
     Problem::new("etcd member hangs", format!("The process of {name} {state}."), help)
@@ -138,14 +133,14 @@ fn killed(evidence: &Evidence<'_>) -> Problem {
         ),
         _ => read_log(&evidence.observed.member),
     };
-    let how = ending.map(describe).unwrap_or_default();
+    let how = ending.map(quotes::of_ending).unwrap_or_default();
     Problem::new("etcd member was killed", format!("{name} {how}."), help)
 }
 
 fn exited(evidence: &Evidence<'_>) -> Problem {
     let member = &evidence.observed.member;
     let ending = evidence.decisive_run().map(|run| &run.ending);
-    let how = ending.map_or_else(|| "is no longer running".to_owned(), describe);
+    let how = ending.map_or_else(|| "is no longer running".to_owned(), quotes::of_ending);
     let problem = |help: Help| {
         Problem::new("etcd member has exited", format!("{} {how}.", member.name), help)
     };
@@ -265,7 +260,7 @@ fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
     } else {
         facts.extend(quotes::repeated(&runs.log).map(|quote| quote.text));
         if let Some(EndedRun { ending, .. }) = &runs.last {
-            facts.push(format!("Its last run {}", describe(ending)));
+            facts.push(format!("Its last run {}", quotes::of_ending(ending)));
         }
     }
     if let Some(quote) = runs.kubelet_line.as_deref().map(quotes::of_kubelet)
@@ -284,20 +279,6 @@ fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
     }
     facts.extend(links.iter().map(|link| format!("It {}", link.describe())));
     facts
-}
-
-/// Describes the end of a run, with the subject left out.
-fn describe(ending: &Ending) -> String {
-    match ending {
-        Ending::Clean => "was stopped, or exited with status 0".to_owned(),
-        Ending::Status(status) => format!("exited with status {status}"),
-        Ending::Signal(SIGKILL) => "was killed by SIGKILL".to_owned(),
-        Ending::Signal(signal) => format!("was killed by signal {signal}"),
-        Ending::OutOfMemory => "was killed because it ran out of memory (OOMKilled)".to_owned(),
-        Ending::StoppedByKubelet => "was stopped by the kubelet".to_owned(),
-        Ending::CommandFailed(command) => format!("failed in the unit's {command}"),
-        Ending::UnitFailed(result) => format!("failed with systemd's result `{result}`"),
-    }
 }
 
 fn read_log(member: &MemberHost) -> String {

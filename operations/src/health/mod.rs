@@ -13,6 +13,7 @@ mod kubernetes_checks;
 mod member_checks;
 mod new_disks;
 pub mod new_nodes;
+mod node_checks;
 mod peer_links;
 pub mod preflight;
 mod problem;

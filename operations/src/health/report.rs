@@ -23,7 +23,7 @@ use super::checks::{CHECKS, Finding, Severity};
 use super::deadline::WithDeadline;
 use super::diagnosis::{Clocks, measure};
 use super::hashkv::{Hashes, stopped};
-use super::status::{ClusterStatus, MemberHost, detect_members, survey};
+use super::status::{ClusterStatus, MemberHost, detect_members, may_have_member, survey};
 use super::view::View;
 use super::{evidence, peer_links, quorum, start_checks};
 use crate::backup::list::SnapshotLocation;
@@ -84,10 +84,22 @@ fn is_test_of(test: &BackupTest, object: &Value, hosts: &[MemberHost]) -> bool {
 pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let look = &WithDeadline::new(patient);
     let Request { recorded, now, .. } = &request;
-    let hosts = &with_snapshot_dirs(detect_members(look, request.hosts.clone()).await, recorded);
+    let lacks_state = request.hosts.iter().any(|host| host.addr.is_none());
+    let mut members = Vec::new();
+    let mut kubernetes = request.kubernetes.clone();
+    for member in detect_members(look, request.hosts.clone()).await {
+        if lacks_state && let Some(cluster) = Kubernetes::detect(look, &member.host).await {
+            kubernetes.push(cluster);
+            // A worker, or a control plane node with external etcd, is not a member that is down.
+            if !may_have_member(look, &member).await {
+                continue;
+            }
+        }
+        members.push(member);
+    }
+    let hosts = &with_snapshot_dirs(members, recorded);
     let ((mut clusters, mut observations, failed), returned) =
         tokio::join!(survey(look, hosts.clone()), returned(look, &request.former_members, hosts));
-    let lacks_state = hosts.iter().any(|host| host.addr.is_none());
     for cluster in &mut clusters {
         cluster.lacks_state = lacks_state;
     }
@@ -127,7 +139,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     let hashes = join_all(comparisons).await.into_iter().flatten().collect();
     let keys = request.control_planes.iter();
     let (kubernetes, control_planes, metrics, clocks, mut api_servers) = tokio::join!(
-        query_nodes(look, patient, request.kubernetes.clone(), &|_| true),
+        query_nodes(look, patient, kubernetes, &|_| true),
         join_all(keys.map(|object| ObservedControlPlane::read(patient, object, object.clone()))),
         measure(look, hosts, &clusters, *now, request.period),
         Clocks::read(look, hosts),

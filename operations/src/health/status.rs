@@ -15,7 +15,7 @@ use quorate_engine::quorum::{
     ClusterId, ListEntry, MemberId, MemberIdentity, majority, match_members,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError, join_all};
 use quorate_providers::advice::Advice;
 use quorate_providers::etcd::activity;
 use quorate_providers::etcd::resource::cluster::has_member;
@@ -311,6 +311,19 @@ async fn with_log_of_unit(member: MemberHost, look: &dyn Look) -> MemberHost {
 pub async fn detect_members(look: &dyn Look, member_hosts: Vec<MemberHost>) -> Vec<MemberHost> {
     join_all(member_hosts.into_iter().map(|member_host| with_running_settings(member_host, look)))
         .await
+}
+
+/// Returns false if a host of [`detect_members`] has no process, unit, manifest or data of etcd.
+pub(super) async fn may_have_member(look: &dyn Look, member: &MemberHost) -> bool {
+    if member.endpoint.is_some() || member.is_idle_unit {
+        return true;
+    }
+    let manifest = format!("{MANIFESTS_DIR}/{POD_NAME}.yaml");
+    let traces = vec![
+        Query::File { path: manifest, content: WantContent::Never },
+        Query::Directory { path: format!("{}/member", member.data_dir) },
+    ];
+    !matches!(look.ask(&member.host, traces).await.as_deref(), Ok([Reply::Absent, Reply::Absent]))
 }
 
 /// The result of the first query to a host.

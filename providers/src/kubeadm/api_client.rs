@@ -10,7 +10,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
 use hyper::Method;
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::world::timeout::scaled;
@@ -22,7 +21,9 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::health::{Purpose, observe};
 use super::in_effect::Expected;
+use super::kubeconfig::Kubeconfig;
 use super::node::{ADMIN_CONF, MANIFEST};
 use super::node_config::ReadingRequest;
 use super::stacked::LocalEtcd;
@@ -54,6 +55,13 @@ enum Call {
     Readiness,
     /// The readiness of the API server at another IP address.
     ReadinessOf(String),
+    Get {
+        route: Route,
+        path: String,
+    },
+    /// An anonymous request for a URL.
+    Probe(String),
+    Health(Purpose),
     Settings,
     NodeConfig(Box<ReadingRequest>),
     Startup(Box<Stop>),
@@ -62,6 +70,15 @@ enum Call {
     Keys,
     SetEtcd(Option<ExternalEtcd>),
     SetLocalEtcd(LocalEtcd),
+}
+
+/// How a host reaches an API server.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) enum Route {
+    /// Its own API server, with the credentials in `admin.conf`.
+    Own,
+    /// The server and the credentials of the kubeconfig at this path.
+    Kubeconfig(String),
 }
 
 fn request(api_server: Call) -> Json {
@@ -86,6 +103,22 @@ pub(super) fn lacks_rbac_rules(readiness: &Reply) -> bool {
 /// Like [`readiness`], for the API server at another IP `address`, on the same port.
 pub(super) fn readiness_of(host: &Host, address: &str) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::ReadinessOf(address.to_owned())) })
+}
+
+/// Reads a path of the API. If the host's files do not permit that, the reply is a
+/// [`Reply::Value`] with the reason.
+pub(super) fn get(host: &Host, route: Route, path: &str) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Get { route, path: path.to_owned() }) })
+}
+
+/// Requests a URL as the kubelet does for a probe.
+pub(super) fn probe(host: &Host, url: &str) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Probe(url.to_owned())) })
+}
+
+/// Observes a node. See [`super::health::NodeHealth::of`].
+pub(super) fn health(host: &Host, purpose: Purpose) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Health(purpose)) })
 }
 
 /// Queries kubeadm's ConfigMaps. See [`settings_in`].
@@ -150,6 +183,17 @@ impl ApiServerCall {
             Call::InEffect(expected) => return expected.answer(caller).await,
             _ => {}
         }
+        match &self.api_server {
+            Call::Health(purpose) => {
+                let health = Box::pin(observe(caller, *purpose)).await?;
+                return Ok(Reply::Message(json!(health).to_string().as_bytes().into()));
+            }
+            Call::Probe(url) => return get_url(caller, url, tls_client::anonymous()).await,
+            Call::Get { route: Route::Kubeconfig(kubeconfig), path } => {
+                return get_with(caller, kubeconfig, path).await;
+            }
+            _ => {}
+        }
         let client = Client::of(caller).await?;
         if matches!(self.api_server, Call::Keys) {
             // A host without a usable API server may still have keys.
@@ -172,6 +216,7 @@ impl ApiServerCall {
                 let json = json!(client.settings().await).to_string();
                 Ok(Reply::Message(json.as_bytes().into()))
             }
+            Call::Get { path, .. } => client.get(path).await,
             Call::ReadinessOf(address) => {
                 let ip = address.parse().map_err(|_| caller.unknown(address))?;
                 let socket = SocketAddr::new(ip, client.socket.port());
@@ -214,14 +259,17 @@ struct Client<'c> {
 impl Client<'_> {
     /// Reads the host's files. The inner error is a problem with those files.
     async fn of(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
-        let files = caller.read(&[MANIFEST, ADMIN_CONF]).await?;
-        let mut texts = files.iter().map(|file| str::from_utf8(file.as_deref()?).ok());
-        let manifest = texts.next().flatten();
-        let kubeconfig = texts.next().flatten();
+        let (mut files, kubeconfig) =
+            tokio::try_join!(caller.read(&[MANIFEST]), Kubeconfig::read(caller, ADMIN_CONF))?;
+        let manifest = files.pop().flatten();
+        let manifest = manifest.as_deref().and_then(|bytes| str::from_utf8(bytes).ok());
         let Some(socket) = manifest.and_then(socket_in) else {
             return Ok(Err(format!("{MANIFEST} has no valid --advertise-address")));
         };
-        Ok(credentials(kubeconfig).map(|tls| Client { caller, socket, tls }))
+        let Some(kubeconfig) = kubeconfig else {
+            return Ok(Err(format!("{ADMIN_CONF} does not exist")));
+        };
+        Ok(kubeconfig.client(caller).await.map(|tls| Client { caller, socket, tls }))
     }
 
     async fn get(&self, path: &str) -> Result<Reply, WorldError> {
@@ -234,7 +282,7 @@ impl Client<'_> {
 
     async fn send(&self, path: &str, message: (Method, String)) -> Result<Reply, WorldError> {
         let url = format!("https://{}{path}", self.socket);
-        let endpoint = Endpoint::parse(&url).ok_or_else(|| self.caller.unknown(&url))?;
+        let Some(endpoint) = Endpoint::parse(&url) else { return Ok(invalid_url(&url)) };
         self.caller.reply(&endpoint, Some(self.tls.clone()), message, LIMIT).await
     }
 
@@ -292,21 +340,32 @@ fn socket_in(manifest: &str) -> Option<SocketAddr> {
     Some(SocketAddr::new(address, port))
 }
 
-/// Builds a TLS client from a kubeconfig as kubeadm writes it. Parse errors are not reported,
-/// because they could quote the key.
-fn credentials(kubeconfig: Option<&str>) -> Result<Arc<ClientConfig>, String> {
-    let text = kubeconfig.ok_or_else(|| format!("{ADMIN_CONF} does not exist"))?;
-    let config: Json = serde_saphyr::from_str(text).unwrap_or_default();
-    let fields = [
-        ("/clusters/0/cluster", "certificate-authority-data"),
-        ("/users/0/user", "client-certificate-data"),
-        ("/users/0/user", "client-key-data"),
-    ];
-    let decoded = |(parent, field): (&str, &str)| {
-        BASE64_STANDARD.decode(config.pointer(parent)?[field].as_str()?).ok().map(Arc::from)
+/// Reads a path from the server that a kubeconfig names.
+async fn get_with(caller: &Caller, kubeconfig: &str, path: &str) -> Result<Reply, WorldError> {
+    // The name may come from a manifest, so one that cannot be read must not fail the host.
+    let Ok(Some(config)) = Kubeconfig::read(caller, kubeconfig).await else {
+        return Ok(Reply::Value(format!("{kubeconfig} cannot be read").into()));
     };
-    let names = fields.map(|(_, field)| format!("{field} in {ADMIN_CONF}"));
-    tls_client::of(&mut fields.map(decoded), &names)
+    let url = format!("{}{path}", config.server().unwrap_or_default());
+    get_url(caller, &url, config.client(caller).await).await
+}
+
+async fn get_url(
+    caller: &Caller,
+    url: &str,
+    tls: Result<Arc<ClientConfig>, String>,
+) -> Result<Reply, WorldError> {
+    let tls = match tls {
+        Ok(tls) => tls,
+        Err(why) => return Ok(Reply::Value(why.into())),
+    };
+    let Some(endpoint) = Endpoint::parse(url) else { return Ok(invalid_url(url)) };
+    caller.reply(&endpoint, endpoint.tls.then_some(tls), (Method::GET, String::new()), LIMIT).await
+}
+
+/// Parts of a URL come from the host's files, so an invalid one is a failed query.
+fn invalid_url(url: &str) -> Reply {
+    Reply::failed(format!("{url:?} is not a URL"))
 }
 
 fn not_updated(caller: &Caller, why: &str) -> WorldError {
@@ -320,7 +379,7 @@ fn not_updated(caller: &Caller, why: &str) -> WorldError {
 }
 
 /// Returns the body of a successful response, or else the API server's error message.
-fn response_body(reply: &Reply) -> Result<Json, String> {
+pub(super) fn response_body(reply: &Reply) -> Result<Json, String> {
     match reply {
         Reply::Http { status, body } => {
             let json: Json = serde_json::from_slice(body).unwrap_or_default();

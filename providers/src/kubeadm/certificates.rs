@@ -17,6 +17,9 @@ use super::keys::CA;
 use super::node::{ADMIN_CONF, KUBELET_CONF};
 use crate::tls::Certificate;
 
+/// The kubelet's client certificate and its key.
+pub(super) const KUBELET_CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet-client-current.pem";
+
 /// What renews a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
@@ -57,7 +60,7 @@ pub static FILES: [CertificateFile; 11] = [
     file("scheduler.conf", "/etc/kubernetes/scheduler.conf", Renewal::Kubeadm),
     // Only the node that ran `kubeadm init` has it, and operators are advised to move it away.
     file("super-admin.conf", "/etc/kubernetes/super-admin.conf", Renewal::Kubeadm),
-    file("kubelet", "/var/lib/kubelet/pki/kubelet-client-current.pem", Renewal::Kubelet),
+    file("kubelet", KUBELET_CERTIFICATE, Renewal::Kubelet),
     // It normally names the file above. Until `kubeadm init` has finished, it embeds a certificate.
     file("kubelet.conf", KUBELET_CONF, Renewal::Kubelet),
     file("ca", CA, Renewal::Manual),

@@ -7,6 +7,7 @@ use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 
 use super::api_client::{readiness, readiness_of};
 use super::component::Component;
+use super::health::gate;
 use super::in_effect::{self, Programs};
 use super::node::{self, API_SERVER, MANIFEST};
 use super::startup::{self, Stop};
@@ -89,13 +90,13 @@ fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
     )
 }
 
-/// Returns true if a step is one of this module's waits.
+/// Returns true if a step is one of this module's waits, or a [`gate`].
 pub fn is_wait(step: &Step) -> bool {
     if startup::query_of_gate(step).is_some() || in_effect::is_wait(step) {
         return true;
     }
     let Op::Await { condition, .. } = &step.op else { return false };
-    condition == READY || condition == ANOTHER_SERVES
+    condition == READY || condition == ANOTHER_SERVES || gate::is_gate(step)
 }
 
 fn serves(readiness: &Reply) -> bool {
@@ -110,6 +111,9 @@ pub(super) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
 /// Evaluates one of the waits in `steps`.
 pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     if let Some(status) = startup::status(step, replies).or(in_effect::status(step, replies)) {
+        return status;
+    }
+    if let Some(status) = gate::status(step, replies) {
         return status;
     }
     let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);

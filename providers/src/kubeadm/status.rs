@@ -1,30 +1,34 @@
-//! The Kubernetes nodes that the state knows, and what each reports about its API server and its
-//! certificates.
+//! The nodes of a Kubernetes cluster, with the health and the certificates that each reports, and
+//! what follows from that for the cluster.
 
 use std::collections::BTreeMap;
 
 use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::provider::Registry;
-use quorate_engine::provider::host_checks::{ControlPlaneCondition, StoredObjects};
+use quorate_engine::provider::host_checks::{ControlPlaneCondition, NodeCounts, StoredObjects};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
+use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError, join_all};
 
 use super::certificates::{self, NodeCertificate};
 use super::cluster::ControlPlaneAttrs;
 use super::declared::Declared;
 use super::external_etcd::UsedEtcd;
-use super::node::{self, ADMIN_CONF, MANIFEST};
+use super::health::nodes::{self, NodeObject};
+use super::health::{self, CONTROLLER_MANAGER_CONF, NodeHealth, Part, Parts, Purpose, Verdict};
+use super::node::{self, KUBELET_CONF, MANIFEST};
 use super::{api_client, join, recovery};
 use crate::attrs;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
+pub use super::health::Readiness;
+
 /// A Kubernetes cluster: the nodes that the objects of one module list.
 #[derive(Clone, Debug)]
 pub struct Kubernetes {
-    /// One of those objects.
-    pub addr: InstanceAddr,
+    /// One of those objects, or `None` for a node that was found without a state.
+    pub addr: Option<InstanceAddr>,
     /// True if Quorate runs kubeadm on the nodes, and so renews kubeadm's certificates.
     pub is_managed: bool,
     /// When kubeadm's certificates are due. An unmanaged cluster is taken to have the default.
@@ -33,6 +37,9 @@ pub struct Kubernetes {
     pub endpoints: Vec<String>,
     /// The control plane nodes, and then the workers.
     pub nodes: Vec<Node>,
+    /// The Node objects, including those that Quorate does not manage, or why they could not be
+    /// listed. `None` if no API server answers. A worker alone sees only its own.
+    pub objects: Option<Result<Vec<NodeObject>, String>>,
 }
 
 /// A node.
@@ -57,17 +64,8 @@ pub struct NodeReport {
     pub api_server: Option<Readiness>,
     /// The certificates that it has.
     pub certificates: Vec<NodeCertificate>,
-}
-
-/// Whether an API server is ready.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Readiness {
-    /// `/readyz` returns status 200.
-    Ready,
-    /// It is not, for this reason.
-    NotReady(String),
-    /// The query failed, for this reason.
-    Unknown(String),
+    /// What works on it.
+    pub health: NodeHealth,
 }
 
 impl Kubernetes {
@@ -81,13 +79,9 @@ impl Kubernetes {
         let objects = stored(&["kubeadm_cluster", "kubeadm_external_etcd", "kubeadm_join"]);
         let mut by_module: BTreeMap<&ModuleInstance, Kubernetes> = BTreeMap::new();
         for (addr, object) in &objects {
-            let cluster = by_module.entry(&addr.module).or_insert_with(|| Kubernetes {
-                addr: addr.clone(),
-                is_managed: false,
-                renewal_window: RenewalWindow::of_lifetime(LEAF_LIFETIME),
-                endpoints: Vec::new(),
-                nodes: Vec::new(),
-            });
+            let cluster = by_module
+                .entry(&addr.module)
+                .or_insert_with(|| Kubernetes::empty(Some(addr.clone())));
             cluster.add(object);
         }
         let mut clusters: Vec<Kubernetes> = by_module.into_values().collect();
@@ -96,6 +90,33 @@ impl Kubernetes {
             cluster.nodes.sort_by_key(|node| (!node.is_control_plane, node.name.clone()));
         }
         clusters
+    }
+
+    /// Returns a cluster with only this host, if kubeadm has made it a node.
+    pub async fn detect(look: &dyn Look, host: &Host) -> Option<Kubernetes> {
+        let file = |path: &str| Query::File { path: path.to_owned(), content: WantContent::Never };
+        let queries = vec![file(KUBELET_CONF), file(MANIFEST), file(CONTROLLER_MANAGER_CONF)];
+        let replies = look.ask(host, queries).await.ok()?;
+        let [Reply::File(_), of_control_plane @ ..] = &replies[..] else { return None };
+        let node = Node {
+            name: host.to_string(),
+            host: host.clone(),
+            is_control_plane: of_control_plane.iter().any(|reply| matches!(reply, Reply::File(_))),
+            report: Err("It was not queried.".to_owned()),
+        };
+        Some(Kubernetes { nodes: vec![node], ..Kubernetes::empty(None) })
+    }
+
+    /// Returns an unmanaged cluster without nodes.
+    pub fn empty(addr: Option<InstanceAddr>) -> Kubernetes {
+        Kubernetes {
+            addr,
+            is_managed: false,
+            renewal_window: RenewalWindow::of_lifetime(LEAF_LIFETIME),
+            endpoints: Vec::new(),
+            nodes: Vec::new(),
+            objects: None,
+        }
     }
 
     /// Adds what a `kubeadm_cluster`, `kubeadm_external_etcd` or `kubeadm_join` records.
@@ -121,26 +142,79 @@ impl Kubernetes {
     }
 
     /// Queries the nodes whose hosts are selected. The first query to each host goes through
-    /// `first`, which may give up early, and the query to its API server through `patient`.
+    /// `first`, which may give up early, and the observation of its health through `patient`.
     pub async fn query(
         mut self,
         first: &dyn Look,
         patient: &dyn Look,
         is_selected: &(dyn Fn(&Host) -> bool + Sync),
     ) -> Kubernetes {
+        let purpose = if self.addr.is_some() { Purpose::Cluster } else { Purpose::OneNode };
         let mut queries = Vec::new();
         for node in &mut self.nodes {
             if is_selected(&node.host) {
-                queries.push(node.query(first, patient));
+                queries.push(node.query(first, patient, purpose));
             }
         }
         join_all(queries).await;
+        self.objects = self.list_objects(patient).await;
+        if let Some(Ok(objects)) = &self.objects {
+            let mut queries = Vec::new();
+            for node in &mut self.nodes {
+                queries.push(node.add_object(patient, objects));
+            }
+            join_all(queries).await;
+        }
         self
+    }
+
+    /// Lists the Node objects through the first node that can.
+    async fn list_objects(&self, look: &dyn Look) -> Option<Result<Vec<NodeObject>, String>> {
+        let mut listed = None;
+        for node in &self.nodes {
+            let Some(health) = node.health() else { continue };
+            let Some(name) = health.name.as_deref() else { continue };
+            let Some(route) = health.route(node.is_control_plane) else { continue };
+            let only = match (node.is_control_plane, &self.addr) {
+                (true, _) => None,
+                (false, None) => Some(name),
+                (false, Some(_)) => continue,
+            };
+            listed = Some(nodes::list(look, &node.host, route, only).await);
+            if matches!(listed, Some(Ok(_))) {
+                break;
+            }
+        }
+        listed
+    }
+
+    /// Returns the Node objects that are known.
+    pub fn objects(&self) -> &[NodeObject] {
+        match &self.objects {
+            Some(Ok(objects)) => objects,
+            Some(Err(_)) | None => &[],
+        }
+    }
+
+    /// Returns the object of a node.
+    pub fn object_of(&self, node: &Node) -> Option<&NodeObject> {
+        self.objects().iter().find(|object| object.name == node.object_name())
+    }
+
+    /// Returns true if nodes wait for a pod network, and nothing shows that one was ever installed.
+    pub fn lacks_cni(&self) -> bool {
+        if self.objects().iter().any(|object| object.readiness == Readiness::Ready) {
+            return false;
+        }
+        if self.nodes.iter().filter_map(Node::health).any(|health| health.has_cni_config) {
+            return false;
+        }
+        self.objects().iter().any(|object| object.lacks_network)
     }
 
     /// Returns the address of its module.
     pub fn name(&self) -> String {
-        Kubernetes::name_of(&self.addr.module)
+        Kubernetes::name_of(&self.addr.clone().map(|addr| addr.module).unwrap_or_default())
     }
 
     /// Returns the name of the cluster whose objects are in this module.
@@ -158,7 +232,15 @@ impl Kubernetes {
         let versions = self.nodes.iter().filter_map(|node| node.version().map(str::to_owned));
         let certificates = self.nodes.iter().flat_map(Node::certificates);
         let api_servers = control_planes().count();
+        let objects = self.objects();
+        let nodes = NodeCounts {
+            total: objects.len(),
+            ready: objects.iter().filter(|object| object.readiness == Readiness::Ready).count(),
+            lacks_cni: self.lacks_cni(),
+        };
         ControlPlaneCondition {
+            nodes: if objects.is_empty() { None } else { Some(nodes) },
+            outage: super::outage::of(self),
             name: self.name(),
             versions: versions.collect(),
             api_servers,
@@ -170,28 +252,81 @@ impl Kubernetes {
 }
 
 impl Node {
-    async fn query(&mut self, first: &dyn Look, patient: &dyn Look) {
+    async fn query(&mut self, first: &dyn Look, patient: &dyn Look, purpose: Purpose) {
+        self.report = self.read(first, patient, purpose).await.map_err(|error| error.detail);
+        // Without a state, nothing else names the node.
+        if purpose == Purpose::OneNode {
+            self.name = self.object_name().to_owned();
+        }
+    }
+
+    async fn read(
+        &self,
+        first: &dyn Look,
+        patient: &dyn Look,
+        purpose: Purpose,
+    ) -> Result<NodeReport, WorldError> {
+        let host = &self.host;
         let mut queries = certificates::queries();
         queries.push(Query::File { path: MANIFEST.to_owned(), content: WantContent::Always });
-        let replies = match first.ask(&self.host, queries).await {
-            Ok(replies) => replies,
-            Err(error) => {
-                self.report = Err(error.detail);
-                return;
-            }
-        };
+        let replies = first.ask(host, queries).await?;
         let manifest = match replies.last() {
             Some(Reply::File(file)) => file.content.as_deref().map(String::from_utf8_lossy),
             _ => None,
         };
-        let api_server = match (self.is_control_plane, &manifest) {
-            (false, _) => None,
-            (true, None) => Some(Readiness::NotReady(format!("{MANIFEST} does not exist"))),
-            (true, Some(_)) => Some(Readiness::query(patient, &self.host).await),
+        let observed = patient.ask(host, vec![api_client::health(host, purpose).query]).await?;
+        let health = observed.first().and_then(NodeHealth::of).unwrap_or_default();
+        let api_server = match &health.api_server {
+            _ if !self.is_control_plane => None,
+            None => Some(Readiness::NotReady(format!("{MANIFEST} does not exist"))),
+            Some(readiness) => Some(readiness.clone()),
         };
         let version = manifest.as_deref().and_then(node::version_in);
-        let certificates = certificates::parse(&replies);
-        self.report = Ok(NodeReport { version, api_server, certificates });
+        Ok(NodeReport { version, api_server, certificates: certificates::parse(&replies), health })
+    }
+
+    /// Completes the node's health from the list of all `objects`.
+    async fn add_object(&mut self, look: &dyn Look, objects: &[NodeObject]) {
+        let object = objects.iter().find(|object| object.name == self.object_name());
+        let Ok(NodeReport { health, .. }) = &mut self.report else { return };
+        health.add_object(object);
+        // A kubelet that does not work has its own evidence.
+        if health.works(Part::Kubelet)
+            && !health.works(Part::Node)
+            && let Some(verdict) = health.parts.get_mut(&Part::Node)
+        {
+            health::explain_node(look, &self.host, verdict).await;
+        }
+    }
+
+    /// Returns `None` for a node that has not reported.
+    pub fn health(&self) -> Option<&NodeHealth> {
+        Some(&self.report.as_ref().ok()?.health)
+    }
+
+    /// Returns true if the host has reported that kubeadm has made it a node.
+    pub fn is_set_up(&self) -> bool {
+        self.health().is_some_and(|health| health.name.is_some())
+    }
+
+    /// Returns the name of its Node object, which an unmanaged node need not have in the state.
+    pub fn object_name(&self) -> &str {
+        self.health().and_then(|health| health.name.as_deref()).unwrap_or(&self.name)
+    }
+
+    /// Returns true if a part is known to work.
+    pub fn works(&self, part: Part) -> bool {
+        self.health().is_some_and(|health| health.works(part))
+    }
+
+    /// Returns the verdict on a part that is known not to work.
+    pub fn failure(&self, part: Part) -> Option<&Verdict> {
+        self.health()?.parts.get(&part).filter(|verdict| verdict.readiness.failure().is_some())
+    }
+
+    /// Returns the parts that a gate does not wait for. Nothing is excused without a report.
+    pub fn excused(&self) -> Parts {
+        self.health().map(NodeHealth::excused).unwrap_or_default()
     }
 
     /// Returns the version of its API server, if that is known.
@@ -207,49 +342,5 @@ impl Node {
     /// Returns the certificates that the node has reported.
     pub fn certificates(&self) -> &[NodeCertificate] {
         self.report.as_ref().map_or(&[], |report| &report.certificates)
-    }
-}
-
-impl Readiness {
-    async fn query(look: &dyn Look, host: &Host) -> Readiness {
-        match look.ask(host, vec![api_client::readiness(host).query]).await {
-            Ok(replies) => Readiness::of(replies.first()),
-            Err(error) => Readiness::Unknown(error.detail.trim_end_matches('.').to_owned()),
-        }
-    }
-
-    fn of(reply: Option<&Reply>) -> Readiness {
-        match reply {
-            Some(Reply::Http { status: 200, .. }) => Readiness::Ready,
-            Some(reply) if api_client::lacks_rbac_rules(reply) => {
-                Readiness::NotReady("it has not loaded its RBAC rules from etcd".to_owned())
-            }
-            Some(Reply::Http { status: 401, .. }) => {
-                Readiness::Unknown(format!("it rejects {ADMIN_CONF} with status 401"))
-            }
-            Some(Reply::Http { status, .. }) => {
-                Readiness::NotReady(format!("/readyz returns status {status}"))
-            }
-            Some(Reply::Absent) => Readiness::NotReady("it is not listening".to_owned()),
-            Some(Reply::Failed(failure)) => Readiness::Unknown(failure.message.clone()),
-            Some(Reply::Value(why)) => Readiness::Unknown(why.as_str().unwrap_or_default().into()),
-            _ => Readiness::Unknown("there was no reply".to_owned()),
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn failed_query_does_not_count_as_not_ready() {
-        let http = |status| Reply::Http { status, body: b"".as_slice().into() };
-        for reply in [http(401), Reply::failed("timed out"), Reply::Value("no file".into())] {
-            assert!(matches!(Readiness::of(Some(&reply)), Readiness::Unknown(_)), "{reply:?}");
-        }
-        for reply in [http(403), http(500), Reply::Absent] {
-            assert!(matches!(Readiness::of(Some(&reply)), Readiness::NotReady(_)), "{reply:?}");
-        }
     }
 }

@@ -19,6 +19,7 @@ mod fixture;
 mod hosts;
 mod inputs;
 mod kubeadm;
+mod kubernetes_health;
 mod latency;
 mod layouts;
 mod lifecycle;

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{
-    Account, Disk, FileReply, ListedFile, Query, Reply, Requirement, UnitReply, Usage, WantContent,
-    WorldError,
+    Account, Disk, FileReply, ListedFile, ProcessOf, Query, Reply, Requirement, UnitReply, Usage,
+    WantContent, WorldError,
 };
 
 use super::{
@@ -90,9 +90,17 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Usage { path, open } => {
                 commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
             }
-            Query::Runs { unit, pod, path } => {
+            Query::Clock => commands.push(format!("answer {index} date +%s")),
+            Query::Runs { unit, pod, process } => {
                 let names = sh::join([unit.as_str(), pod.as_deref().unwrap_or_default()]);
-                evidence.push(format!("runs {index} {names} {}", word(path)));
+                let process = match process {
+                    ProcessOf::Lock(path) => format!("etcd {}", word(path)),
+                    // The kernel keeps only the first 15 bytes of the name.
+                    ProcessOf::Executable(name) => {
+                        format!("{} ''", sh::quote(&format!("{name:.15}")))
+                    }
+                };
+                evidence.push(format!("runs {index} {names} {process}"));
             }
             Query::Connections { to } => {
                 let words = to.iter().flat_map(|(host, port)| [host.clone(), port.to_string()]);
@@ -475,6 +483,7 @@ impl<'a> ScriptOutput<'a> {
             | Query::KubeadmVersion
             | Query::OtherOwner { .. }
             | Query::SshClient
+            | Query::Clock
             | Query::Unmet(_)
             | Query::SourceAddress { .. } => {
                 let path = self.values.get(&index).and_then(|path| decode(path));

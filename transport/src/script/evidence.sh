@@ -40,7 +40,7 @@ invocation_log() (
 # Reports a kill by the kernel around the Unix time $1. With cgroup v1, systemd does not notice it.
 oom_kill() {
     journalctl -k -o cat --since "@$(($1 - 10))" --until "@$(($1 + 2))" |
-        grep -q 'Killed process [0-9]* (etcd)' && echo 'reason OOMKilled'
+        grep -q "Killed process [0-9]* ($executable)" && echo 'reason OOMKilled'
 }
 # The message IDs are those of systemd's sd-messages.h. Only systemd itself has _PID=1.
 runs_of_unit() {
@@ -126,11 +126,13 @@ runs_of_pod() {
         fi
     } | tail -n 1 | problems kubelet
 }
-# Prints the current and the last run of unit $2, or of its static pod $3, whose process locks $4.
+# Prints the current and the last run of unit $2, or of its static pod $3. Its process is named $4,
+# and locks $5 unless that is empty.
 runs() {
     printf 'v %s ' "$1"
     (
-        now=$(date +%s) pid=$(holders "$1" "$4")
+        now=$(date +%s) executable=$4
+        if [ -n "$5" ]; then pid=$(holders "$1" "$5"); else pid=$(program "$1" "$4"); fi
         pid=${pid##* }
         if [ -n "$pid" ] && age=$(age_of "$pid"); then echo "process $(condition_of "$pid") $age"; fi
         echo "unit $(systemctl show --value -p ActiveState -- "$2")"

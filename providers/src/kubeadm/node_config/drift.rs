@@ -42,6 +42,7 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
     let rejection = reading.generated.as_ref().and_then(|generated| generated.wanted.clone().err());
     let mut condition = Condition {
         is_unready: has_api_server && !reading.is_ready,
+        excused: reading.excused.iter().map(|part| part.name().to_owned()).collect(),
         is_stopped: reading.is_set_up && is_control_plane && !has_api_server,
         lacks_ca_key: has_api_server && !reading.has_ca_key,
         unfinished: reading.unfinished.clone(),

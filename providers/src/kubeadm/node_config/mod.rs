@@ -60,6 +60,7 @@ record! {
     /// What a refresh has found out about changing a node.
     ///
     /// - `is_unready`: its API server is not ready.
+    /// - `excused`: the names of the parts of its health that are not known to work.
     /// - `is_stopped`: it has no manifest for its API server.
     /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
     /// - `unfinished`: the names of the programs that an interrupted run was changing.
@@ -68,6 +69,7 @@ record! {
     /// - `effect`: what would keep the settings from taking effect.
     struct Condition {
         is_unready: bool,
+        excused: Vec<String>,
         is_stopped: bool,
         lacks_ca_key: bool,
         unfinished: Vec<String>,
@@ -81,6 +83,7 @@ impl Condition {
     /// A node on which a refresh has found nothing.
     const HEALTHY: Condition = Condition {
         is_unready: false,
+        excused: Vec::new(),
         is_stopped: false,
         lacks_ca_key: false,
         unfinished: Vec::new(),

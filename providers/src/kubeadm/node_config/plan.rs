@@ -17,6 +17,7 @@ use crate::host::files;
 use crate::kube::fields;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+use crate::kubeadm::health::{Part, Parts};
 
 /// The inputs of a plan, parsed.
 struct Case<'a> {
@@ -137,6 +138,7 @@ impl Case<'_> {
             work: &work,
             is_renewal_only: self.is_renewal_only,
             is_serving: !self.condition.is_unready,
+            excused: self.excused(),
             now: self.request.now,
         };
         let pods = &self.condition.effect.other_pods;
@@ -171,8 +173,14 @@ impl Case<'_> {
             (true, true) => 0,
             (true, false) => 1,
             (false, true) => 2,
-            (false, false) => 3,
+            // A healthy node may have the only scheduler or controller manager that works.
+            (false, false) if self.excused().iter().any(|part| !part.is_shared()) => 3,
+            (false, false) => 4,
         }
+    }
+
+    fn excused(&self) -> Parts {
+        self.condition.excused.iter().filter_map(|name| Part::named(name)).collect()
     }
 
     fn is_control_plane(&self) -> bool {

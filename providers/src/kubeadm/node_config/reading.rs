@@ -23,6 +23,7 @@ use crate::kubeadm::api_client;
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
+use crate::kubeadm::health::{self, NodeHealth, Parts};
 use crate::kubeadm::in_effect::{self, Expected, Outdated, Programs};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
@@ -64,6 +65,8 @@ pub(super) struct Reading {
     /// True once kubeadm has made the host a node.
     pub is_set_up: bool,
     pub is_ready: bool,
+    /// The parts of its health that are not known to work.
+    pub excused: Parts,
     pub has_ca_key: bool,
     pub kubeadm_version: Option<String>,
     /// The Kubernetes version of its API server.
@@ -127,12 +130,14 @@ impl ReadingRequest {
     pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let mut reading = self.read_files(caller).await?;
         if let Some(settings) = &self.settings {
-            let (generated, files, unfinished, (is_ready, config_maps)) = tokio::try_join!(
+            let (generated, files, unfinished, (is_ready, config_maps), excused) = tokio::try_join!(
                 self.generate(caller, settings, &reading),
                 digests(caller, settings),
                 unfinished(caller, reading.version.as_deref()),
                 ask_api_server(caller, &reading),
+                excused(caller),
             )?;
+            reading.excused = excused;
             reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
@@ -433,6 +438,11 @@ async fn ask_api_server(
         tokio::try_join!(caller.answer(&readiness), caller.answer(&settings))?;
     let is_ready = matches!(readiness, Reply::Http { status: 200, .. });
     Ok((is_ready, api_client::settings_in(&settings)))
+}
+
+async fn excused(caller: &Caller) -> Result<Parts, WorldError> {
+    let reply = caller.answer(&health::ask(&caller.host).query).await?;
+    Ok(NodeHealth::of(&reply).unwrap_or_default().excused())
 }
 
 fn metadata(path: &str) -> Query {

@@ -4,11 +4,11 @@
 //! 2. Back up every file that may change. An existing backup is kept, so that a resumed change
 //!    still rolls back to the files from before the first attempt.
 //! 3. Write the declared files, and run kubeadm's phases for the certificates and manifests.
-//! 4. Restart the components, and wait until they are ready and have their flags and files.
+//! 4. Restart the components, and wait until they have their flags and files, and Kubernetes works.
 //! 5. Upload the ConfigMaps. kubeadm's documentation does that first. Here they get only settings
 //!    that an API server runs with, and the steps also work while the API is down, as it is after
 //!    the certificates have expired.
-//! 6. Download the kubelet's configuration, restart the kubelet, and wait until it is healthy.
+//! 6. Download the kubelet's configuration, restart the kubelet, and wait for that again.
 //! 7. Delete the backups. While they exist, the change counts as unfinished.
 
 use std::collections::BTreeSet;
@@ -25,6 +25,7 @@ use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
+use crate::kubeadm::health::{Part, Parts, gate};
 use crate::kubeadm::in_effect::{self, Expected, Programs};
 use crate::kubeadm::node::{self, CHANGE_DIR, KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::restart;
@@ -99,6 +100,8 @@ pub(super) struct Procedure<'a> {
     pub is_renewal_only: bool,
     /// True if the node's API server was ready when the plan was made.
     pub is_serving: bool,
+    /// What was not known to work on the node when the plan was made.
+    pub excused: Parts,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
 }
@@ -143,6 +146,7 @@ impl Procedure<'_> {
             let kubelet_settings = self.wanted.kubelet_fields_since(self.recorded);
             steps.push(Expected { programs: Programs::kubelet(), kubelet_settings }.wait(host));
             steps.extend(self.until_api_server_has_survived());
+            steps.extend(self.gate_after_kubelet());
         }
         let mut covers = first_change..steps.len();
         // Once it serves, it may encrypt Secrets that it could not read with its previous manifest.
@@ -243,7 +247,9 @@ impl Procedure<'_> {
             steps.extend(self.restart(component, &component.manifest(), &self.relabel("change")));
         }
         let declared = self.wanted.cluster_fields();
-        for &component in &work.restarted {
+        let mut awaited = work.restarted.clone();
+        awaited.retain(|component| self.must_come_back(*component));
+        for &component in &awaited {
             let listener = if work.regenerated.contains(&component) {
                 let section = component.section();
                 waits::listener(component, |flag| {
@@ -254,8 +260,9 @@ impl Procedure<'_> {
             };
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::Fail));
         }
-        if !work.restarted.is_empty() {
-            steps.push(in_effect::until_in_effect(host, Programs::of(work.restarted.clone())));
+        if !awaited.is_empty() {
+            steps.push(in_effect::until_in_effect(host, Programs::of(awaited)));
+            steps.extend(self.gate(&[]));
         }
         if work.uploads {
             steps.push(self.upload());
@@ -272,8 +279,7 @@ impl Procedure<'_> {
             steps.extend(self.put_back(&path));
         }
         // Nothing could start with the previous certificates.
-        let have_expired = self.running.expire_at.is_some_and(|time| time < self.now);
-        if self.work.renews && have_expired {
+        if self.work.renews && self.have_certificates_expired() {
             steps.extend(self.write_config(self.recorded)?);
             steps.push(self.kubeadm(&["certs", "renew", "all"]));
         }
@@ -315,6 +321,58 @@ impl Procedure<'_> {
         }
         steps.push(node::remove_backups(host));
         Ok(steps)
+    }
+
+    fn have_certificates_expired(&self) -> bool {
+        self.running.expire_at.is_some_and(|time| time < self.now)
+    }
+
+    /// Returns true if the node only gets new certificates. Nothing that is wrong with Kubernetes
+    /// may undo that, or the certificates would expire as well.
+    fn only_renews(&self) -> bool {
+        let mut renewal = Work::default();
+        renewal.renew();
+        self.is_renewal_only || *self.work == renewal
+    }
+
+    /// Returns false for a component that is restarted only for a renewal, which cannot repair it.
+    fn must_come_back(&self, component: Component) -> bool {
+        // An interrupted run may be what has broken it.
+        if !self.only_renews() || self.work.is_resumed {
+            return true;
+        }
+        if component == Component::ApiServer {
+            return self.is_serving || self.have_certificates_expired();
+        }
+        !self.excused.contains(&Part::of(component))
+    }
+
+    /// Waits for what worked before, for the restarted components, and for the `required` parts.
+    /// A change to a part that stays broken has not been tested, and must not reach a healthy node.
+    fn gate(&self, required: &[Part]) -> Option<Step> {
+        if self.only_renews() {
+            return None;
+        }
+        let mut excused = self.excused.clone();
+        excused.retain(|part| !required.contains(part));
+        for &component in &self.work.restarted {
+            excused.remove(&Part::of(component));
+            // It gets its lease through the node's own API server.
+            if let Some(lease) = Part::lease_of(component)
+                && !excused.contains(&Part::ApiServer)
+            {
+                excused.remove(&lease);
+            }
+        }
+        Some(gate::until_works(self.host(), &excused))
+    }
+
+    fn gate_after_kubelet(&self) -> Option<Step> {
+        // Without the endpoint, the kubelet cannot report.
+        if self.excused.contains(&Part::Endpoint) {
+            return self.gate(&[Part::Kubelet]);
+        }
+        self.gate(&[Part::Kubelet, Part::Node])
     }
 
     fn host(&self) -> &Host {

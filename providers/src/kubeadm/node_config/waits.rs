@@ -1,6 +1,5 @@
 //! The conditions that the change of a node waits for.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use quorate_engine::provider::WaitStatus;
@@ -13,6 +12,7 @@ use super::reading::{Reading, ReadingRequest};
 use crate::host::{files, steps};
 use crate::kube::fields::Fields;
 use crate::kubeadm::component::Component;
+use crate::kubeadm::health::probes::{kubelet_url, local_socket};
 use crate::kubeadm::node::{self, KUBELET, KUBELET_CONF};
 use crate::kubeadm::{api_client, restart};
 use crate::kubelet::failure_log;
@@ -119,21 +119,9 @@ pub(super) fn listener<'v>(
     local_socket(flag("bind-address"), port.unwrap_or(component.default_port()))
 }
 
-fn local_socket(bind_address: Option<&String>, port: u16) -> String {
-    let address = match bind_address.and_then(|address| address.parse::<IpAddr>().ok()) {
-        Some(address) if !address.is_unspecified() => address,
-        _ => Ipv4Addr::LOCALHOST.into(),
-    };
-    SocketAddr::new(address, port).to_string()
-}
-
 /// Waits for the health endpoint of a kubelet with these settings, unless they turn it off.
 pub(super) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option<Step> {
-    let port = settings.get("healthzPort").and_then(|port| port.parse().ok()).unwrap_or(10248);
-    if port == 0 {
-        return None;
-    }
-    let url = format!("http://{}/healthz", local_socket(settings.get("healthzBindAddress"), port));
+    let url = kubelet_url(settings)?;
     let asks = [Query::Http { url }, failure_log::query(None)].map(|query| steps::ask(host, query));
     let what = format!("{KUBELET} is healthy");
     Some(wait(host, Awaited::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
@@ -186,7 +174,6 @@ fn unless_crashing(status: WaitStatus, process: &Reply, log: &[Reply]) -> WaitSt
 }
 
 /// Returns the error with which a component exits, from a line of its container's log.
-/// (k8s.io/component-base/cli: `Run`)
 fn exit_error(line: &str) -> Option<&str> {
     // The container runtime writes the time, the stream and a tag first.
     let message = line.splitn(4, ' ').nth(3)?;
@@ -194,14 +181,7 @@ fn exit_error(line: &str) -> Option<&str> {
     if message.contains("address already in use") {
         return None;
     }
-    if let Some(error) = message.strip_prefix("Error: ") {
-        return Some(error);
-    }
-    let (header, text) = message.split_once("] ")?;
-    if header.starts_with('F') {
-        return Some(text);
-    }
-    text.strip_prefix("\"command failed\" err=")
+    failure_log::quotes::exit_error(message)
 }
 
 #[cfg(test)]

@@ -219,7 +219,7 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
 }
 
 /// Removes nested quotes and escapes, and shortens long text in the middle: the cause is last.
-fn plain(text: &str) -> String {
+pub(crate) fn plain(text: &str) -> String {
     let text: String = text.chars().filter(|c| !matches!(c, '\\' | '"')).collect();
     let mut text: Vec<char> = without_repeats(text.trim()).chars().collect();
     if text.len() > MAX_MESSAGE_LEN {

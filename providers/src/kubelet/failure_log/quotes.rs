@@ -1,7 +1,7 @@
 //! Chooses what `status` quotes from the log of one run. The choice does not depend on when the
 //! log is read, so that a fault is described in the same words each time.
 
-use quorate_engine::world::{EndedRun, Ending, Reply};
+use quorate_engine::world::{EndedRun, Ending, Reply, Stall};
 
 use super::{
     Message, Quote, Severity, corruption_advice, logged_hash, parse_etcd_line, parse_kubelet_line,
@@ -9,6 +9,8 @@ use super::{
 };
 use crate::advice::Advice;
 
+/// The signal with which the OOM killer ends a process.
+pub const SIGKILL: u32 = 9;
 /// etcd logs some warnings twice at startup.
 const MIN_REPETITIONS: usize = 3;
 /// The first port that Linux assigns to outgoing connections.
@@ -67,6 +69,51 @@ pub fn of_kubelet(line: &str) -> String {
     let reason = if line.starts_with('I') { None } else { parse_kubelet_line(line) };
     let text = reason.map_or_else(whole, |message| message.text);
     format!("kubelet logged: {}", without_source_ports(&text))
+}
+
+/// Describes the end of a run, with the subject left out.
+pub fn of_ending(ending: &Ending) -> String {
+    match ending {
+        Ending::Clean => "was stopped, or exited with status 0".to_owned(),
+        Ending::Status(status) => format!("exited with status {status}"),
+        Ending::Signal(SIGKILL) => "was killed by SIGKILL".to_owned(),
+        Ending::Signal(signal) => format!("was killed by signal {signal}"),
+        Ending::OutOfMemory => "was killed because it ran out of memory (OOMKilled)".to_owned(),
+        Ending::StoppedByKubelet => "was stopped by the kubelet".to_owned(),
+        Ending::CommandFailed(command) => format!("failed in the unit's {command}"),
+        Ending::UnitFailed(result) => format!("failed with systemd's result `{result}`"),
+    }
+}
+
+/// Describes a process that is not scheduled, with the subject left out.
+pub fn of_stall(stall: Stall) -> &'static str {
+    match stall {
+        Stall::Suspended => "is suspended, by SIGSTOP or a debugger",
+        Stall::Frozen => "is in a frozen cgroup",
+        Stall::Blocked => "is blocked on I/O",
+    }
+}
+
+/// Returns the error with which the kubelet or a component has exited, or else the last one that it
+/// has logged.
+pub(crate) fn of_kubernetes(log: &[String]) -> Option<String> {
+    let newest_first = || log.iter().rev();
+    let fatal = newest_first().find_map(|line| exit_error(line));
+    let last = newest_first().find_map(|line| line.strip_prefix('E')?.split_once("] "));
+    Some(without_source_ports(&plain(fatal.or(last.map(|(_, text)| text))?)))
+}
+
+/// Returns the error in a line with which the kubelet or a component exits.
+/// (k8s.io/component-base/cli: `Run`)
+pub(crate) fn exit_error(line: &str) -> Option<&str> {
+    if let Some(error) = line.strip_prefix("Error: ").or(line.strip_prefix("panic: ")) {
+        return Some(error);
+    }
+    let (header, text) = line.split_once("] ")?;
+    if header.starts_with('F') {
+        return Some(text);
+    }
+    text.strip_prefix("\"command failed\" err=")
 }
 
 /// Returns the messages that can name a cause.

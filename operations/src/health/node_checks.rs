@@ -1,0 +1,218 @@
+//! The checks that say what does not work in a Kubernetes cluster, and why.
+//!
+//! Each check has at most one finding for a cluster, in which nodes with the same fault share a
+//! line. So the report fits a screen, however many nodes there are.
+
+use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
+use quorate_engine::diag::ErrorKind;
+use quorate_providers::kubeadm::health::{Part, Readiness, Verdict};
+use quorate_providers::kubeadm::status::{Kubernetes, Node};
+
+use super::problem::Problem;
+use super::view::View;
+
+/// The most faults that a finding describes, and the most nodes that it names for each.
+const MAX_LISTED: usize = 3;
+const LOGS: &str = "/var/log/pods and `journalctl -u kubelet` on the node have the full logs.";
+
+/// A part that does not work, on a node or on a Node object that Quorate does not manage.
+struct Fault {
+    subject: String,
+    verdict: Verdict,
+}
+
+pub(super) fn down(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let detail = format!("Kubernetes is down: {}.", cluster.condition().outage?);
+        let help = format!("If etcd is unhealthy, repair it first. {LOGS}");
+        Some(Problem::new("Kubernetes is down", detail, help).of_kind(ErrorKind::KubernetesDown))
+    })
+}
+
+pub(super) fn endpoint_unreachable(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut api_servers = cluster.nodes.iter().filter_map(Node::api_server).peekable();
+        // The endpoint has nothing to pass a request to.
+        if api_servers.peek().is_some() && api_servers.all(|found| found.failure().is_some()) {
+            return None;
+        }
+        let first = cluster.nodes.iter().find(|node| node.failure(Part::Endpoint).is_some())?;
+        let url = first.health()?.endpoint.as_ref()?;
+        let faults = faults_of(cluster, Part::Endpoint);
+        let detail = describe(&faults, |names| format!("{url} does not answer from {names}"))?;
+        let help = "Check the load balancer or virtual IP, its DNS name, and the firewalls on the \
+                    way. It must pass TCP through to the API servers that are ready.";
+        Some(Problem::new("Control plane endpoint does not answer", detail, help))
+    })
+}
+
+pub(super) fn api_server_not_ready(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let fault = |node: &Node| {
+            let verdict = match (node.failure(Part::ApiServer), node.api_server()?) {
+                (Some(verdict), _) => verdict.clone(),
+                // A host that is not a node has no parts.
+                (None, unready @ Readiness::NotReady(_)) => unready.clone().into(),
+                (None, _) => return None,
+            };
+            Some(Fault { subject: node.name.clone(), verdict })
+        };
+        let faults: Vec<Fault> = cluster.nodes.iter().filter_map(fault).collect();
+        let detail = describe(&faults, |names| format!("The API server of {names} is not ready"))?;
+        Some(Problem::new("API server not ready", detail, component_help(cluster, &faults)))
+    })
+}
+
+pub(super) fn component_not_ready(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut faults = Vec::new();
+        // Both need the API server of their node.
+        let is_served = |node: &&Node| node.api_server().and_then(Readiness::failure).is_none();
+        for node in cluster.nodes.iter().filter(is_served) {
+            for part in [Part::ControllerManager, Part::Scheduler] {
+                if let Some(verdict) = node.failure(part).cloned() {
+                    let subject = format!("{} on {}", part.name(), node.name);
+                    faults.push(Fault { subject, verdict });
+                }
+            }
+        }
+        let detail = describe(&faults, str::to_owned)?;
+        let help = component_help(cluster, &faults);
+        Some(Problem::new("Control plane component not ready", detail, help))
+    })
+}
+
+fn component_help(cluster: &Kubernetes, faults: &[Fault]) -> Help {
+    if let Some(cause) = faults.iter().find_map(|fault| fault.verdict.cause) {
+        return cause.advice().into();
+    }
+    if !cluster.is_managed {
+        return format!("Fix the cause, and the kubelet starts it again. {LOGS}").into();
+    }
+    let plan = Quorate::Plan.scope(Scope::AsWritten);
+    help!("Fix the cause. `{}` shows what differs from the configuration. {LOGS}", plan)
+}
+
+pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut faults: Vec<Fault> = cluster.nodes.iter().filter_map(fault_of_node).collect();
+        let lacks_cni = cluster.lacks_cni();
+        for object in cluster.objects() {
+            if object.readiness == Readiness::Ready || (object.lacks_network && lacks_cni) {
+                continue;
+            }
+            if faults.iter().all(|fault| fault.subject != object.name) {
+                let verdict = object.readiness.clone().into();
+                faults.push(Fault { subject: object.name.clone(), verdict });
+            }
+        }
+        let detail = describe(&faults, str::to_owned)?;
+        let on_node = "Check the kubelet and the container runtime there: `systemctl status \
+                       kubelet`, `journalctl -u kubelet`.";
+        let is_observed =
+            |fault: &Fault| cluster.nodes.iter().any(|node| node.object_name() == fault.subject);
+        let help: Help = if faults.iter().all(is_observed) {
+            on_node.into()
+        } else {
+            help!("To find the cause, run: {}", Quorate::Status.with(Argument::Host("HOST".into())))
+        };
+        Some(Problem::new("Kubernetes node not ready", detail, help))
+    })
+}
+
+/// The Node object stays ready for most of a minute after its kubelet has stopped.
+fn fault_of_node(node: &Node) -> Option<Fault> {
+    let condition = node.failure(Part::Node);
+    let verdict = match node.failure(Part::Kubelet) {
+        None => condition?.clone(),
+        Some(kubelet) => {
+            let mut why = format!("its kubelet is down ({})", kubelet.readiness.failure()?);
+            if let Some(condition) = condition.and_then(|verdict| verdict.readiness.failure()) {
+                why += &format!(", and {condition}");
+            }
+            Verdict { readiness: Readiness::NotReady(why), ..kubelet.clone() }
+        }
+    };
+    Some(Fault { subject: node.object_name().to_owned(), verdict })
+}
+
+pub(super) fn node_under_pressure(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut faults = Vec::new();
+        for object in cluster.objects().iter().filter(|object| object.resources != Readiness::Ready)
+        {
+            let verdict = object.resources.clone().into();
+            faults.push(Fault { subject: object.name.clone(), verdict });
+        }
+        let help = "Free that resource on the node, or correct the kubelet's `evictionHard`.";
+        Some(Problem::new(
+            "Kubernetes node under pressure",
+            describe(&faults, str::to_owned)?,
+            help,
+        ))
+    })
+}
+
+pub(super) fn cni_missing(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let detail = "The nodes are not ready, because no pod network is installed. Quorate can \
+                      still change the cluster.";
+        let help =
+            "Install a CNI: https://kubernetes.io/docs/concepts/cluster-administration/addons/";
+        cluster.lacks_cni().then(|| Problem::new("Kubernetes has no CNI", detail.to_owned(), help))
+    })
+}
+
+fn each_cluster(view: &View<'_>, check: impl Fn(&Kubernetes) -> Option<Problem>) -> Vec<Problem> {
+    let problem = |cluster: &Kubernetes| {
+        let mut problem = check(cluster)?;
+        // Without a witness, a plan leaves it out: kubeadm has yet to run on these hosts.
+        if cluster.nodes.iter().any(Node::is_set_up) {
+            problem.witness.clone_from(&cluster.addr);
+        }
+        if view.kubernetes.len() > 1 {
+            problem.diagnostic.detail.insert_str(0, &format!("{}: ", cluster.name()));
+        }
+        Some(problem)
+    };
+    view.kubernetes.iter().filter_map(problem).collect()
+}
+
+fn faults_of(cluster: &Kubernetes, part: Part) -> Vec<Fault> {
+    let fault = |node: &Node| {
+        Some(Fault { subject: node.name.clone(), verdict: node.failure(part)?.clone() })
+    };
+    cluster.nodes.iter().filter_map(fault).collect()
+}
+
+/// Returns a line for each distinct fault, with its evidence below, or `None` if there is none.
+/// `headline` begins that line from the names of its subjects.
+fn describe(faults: &[Fault], headline: impl Fn(&str) -> String) -> Option<String> {
+    let mut groups: Vec<(&Verdict, Vec<&str>)> = Vec::new();
+    for Fault { subject, verdict } in faults {
+        match groups.iter_mut().find(|(known, _)| *known == verdict) {
+            Some((_, subjects)) => subjects.push(subject.as_str()),
+            None => groups.push((verdict, vec![subject.as_str()])),
+        }
+    }
+    let mut lines = Vec::new();
+    for (verdict, subjects) in groups.iter().take(MAX_LISTED) {
+        let why = verdict.readiness.failure().unwrap_or_default();
+        lines.push(format!("{}: {why}.", headline(&first_of(subjects))));
+        lines.extend(verdict.evidence.iter().map(|fact| format!("  - {fact}.")));
+    }
+    let others: Vec<&str> =
+        groups.into_iter().skip(MAX_LISTED).flat_map(|(_, subjects)| subjects).collect();
+    if !others.is_empty() {
+        lines.push(format!("For other reasons: {}.", first_of(&others)));
+    }
+    if lines.is_empty() { None } else { Some(lines.join("\n")) }
+}
+
+/// `a, b, c and 7 more`
+fn first_of(names: &[&str]) -> String {
+    match names.split_at_checked(MAX_LISTED) {
+        None | Some((_, [])) => names.join(", "),
+        Some((first, rest)) => format!("{} and {} more", first.join(", "), rest.len()),
+    }
+}

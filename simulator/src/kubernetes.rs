@@ -1,0 +1,305 @@
+//! Simulates what shows whether Kubernetes works: the endpoint, the probes, and the Node objects,
+//! mirror pods and leases in the API.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use quorate_engine::world::{Connection, EndedRun, Ending, ProcessOf, Query, Reply, Runs};
+use quorate_providers::kube::pod::flag_in;
+use quorate_transport::fake::World;
+use serde_json::{Value as Json, json};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use tokio::time::Instant;
+
+use super::kubeadm::{self, KUBELET_CONFIG, crashes, manifest_path};
+use super::{Inner, Simulation};
+
+const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+const API_SERVER: &str = "kube-apiserver";
+/// The components and the ports of their probes.
+pub(super) const PORTS: [(&str, u16); 3] =
+    [(API_SERVER, 6443), ("kube-controller-manager", 10257), ("kube-scheduler", 10259)];
+/// A controller manager with this flag passes its probes until it is elected, and then exits.
+const FATAL_TO_LEADER: &str = "--node-cidr-mask-size=8";
+const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
+    reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized";
+/// The size at which the transport cuts off a response.
+const BODY_LIMIT: usize = 1 << 20;
+
+/// The faults of the simulated Kubernetes cluster.
+#[derive(Clone, Default)]
+pub struct Kubernetes {
+    /// True if no host has a route to the endpoint.
+    pub is_endpoint_down: bool,
+    /// True if no node has a pod network.
+    pub lacks_cni: bool,
+    /// The number of Node objects that have no host.
+    pub other_nodes: usize,
+    /// How many of those have a kubelet that does not report.
+    pub silent_nodes: usize,
+    /// The hosts whose container runtime is down.
+    pub without_runtime: BTreeSet<String>,
+    /// The components that pass their probes, but renew no lease.
+    pub idle: BTreeSet<&'static str>,
+    /// The seconds by which the clocks of the leaders are behind.
+    pub leader_clock_lag: i64,
+    /// Replies that replace the simulated ones: on a host, to any query whose JSON contains a text.
+    pub replies: Vec<(&'static str, &'static str, Reply)>,
+    /// The Node objects that have a host, by that host.
+    nodes: BTreeMap<String, Node>,
+}
+
+#[derive(Clone)]
+struct Node {
+    name: String,
+    has_kubelet: bool,
+    has_disk_pressure: bool,
+    /// The components that would work if they were elected.
+    candidates: Vec<&'static str>,
+}
+
+impl Simulation {
+    /// Changes the faults of Kubernetes.
+    pub fn kubernetes(&self, change: impl FnOnce(&mut Kubernetes)) {
+        change(&mut self.inner().kubernetes);
+    }
+}
+
+impl Kubernetes {
+    /// Updates the Node object of a host.
+    pub(super) fn observe(&mut self, host: &str, world: &World) {
+        let user = world.text(KUBELET_CONF).and_then(|text| text.split_once("system:node:"));
+        let Some((_, name)) = user else {
+            self.nodes.remove(host);
+            return;
+        };
+        let can_lead = |name: &&str| !manifest(world, name).contains(FATAL_TO_LEADER);
+        let node = Node {
+            name: name.trim().to_owned(),
+            has_kubelet: has_kubelet(world),
+            has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
+            candidates: kubeadm::other_components(world).filter(can_lead).collect(),
+        };
+        self.nodes.insert(host.to_owned(), node);
+    }
+
+    /// Runs `kubectl delete node/NAME`, and ignores any other command.
+    pub(super) fn run_command(&mut self, argv: &[String]) {
+        if argv.iter().any(|word| word == "delete") {
+            self.nodes.retain(|_, node| !argv.contains(&format!("node/{}", node.name)));
+        }
+    }
+}
+
+/// Makes a host the node `name`, and starts its kubelet, as `kubeadm init` and `kubeadm join` do.
+pub(super) fn register(world: &mut World, name: &str) {
+    let text = format!(
+        "clusters:\n- cluster:\n    server: https://10.0.0.100:6443\n\
+         users:\n- name: system:node:{name}\n"
+    );
+    kubeadm::write(world, KUBELET_CONF, text);
+    if let Some(Some(unit)) = world.units.get_mut("kubelet.service") {
+        unit.active = "active".to_owned();
+    }
+}
+
+impl Inner {
+    /// Answers a query about the health of a node. Returns `None` for other queries.
+    pub(super) fn kubernetes_answer(
+        &self,
+        host: &str,
+        world: &World,
+        query: &Query,
+    ) -> Option<Reply> {
+        for (of_host, part, reply) in &self.kubernetes.replies {
+            if *of_host == host && json!(query).to_string().contains(part) {
+                return Some(reply.clone());
+            }
+        }
+        let is_node = self.kubernetes.nodes.contains_key(host);
+        match query {
+            Query::Clock => Some(Reply::Value(lease_time().to_string().into())),
+            Query::Connections { to } if matches!(to[..], [(_, 6443)]) => {
+                let connection = match self.kubernetes.is_endpoint_down {
+                    true => Connection::Failed("No route to host".to_owned()),
+                    false => Connection::Open,
+                };
+                Some(Reply::Connections(vec![connection]))
+            }
+            Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {
+                if has_kubelet(world) { None } else { Some(Reply::Absent) }
+            }
+            Query::Runs { process: ProcessOf::Executable(name), .. } => Some(runs(world, name)),
+            Query::Api { request } => {
+                let call = &request["api_server"];
+                if let Some(url) = call["Probe"].as_str() {
+                    return Some(self.probe(host, world, url));
+                }
+                let path = call["Get"]["path"].as_str()?;
+                let is_served = match call["Get"]["route"]["Kubeconfig"].as_str() {
+                    Some(KUBELET_CONF | "/etc/kubernetes/admin.conf") => self.endpoint_answers(),
+                    _ => self.is_served(host),
+                };
+                Some(if is_served { self.read_api(path) } else { Reply::Absent })
+            }
+            _ => None,
+        }
+    }
+
+    fn endpoint_answers(&self) -> bool {
+        !self.kubernetes.is_endpoint_down
+            && self.api_servers.keys().any(|host| self.is_served(host))
+    }
+
+    fn probe(&self, host: &str, world: &World, url: &str) -> Reply {
+        let probed = PORTS.into_iter().find(|(_, port)| url.contains(&format!(":{port}/")));
+        let Some((name, port)) = probed else { return Reply::Absent };
+        let manifest = manifest(world, name);
+        let has_moved = flag_in(manifest, "secure-port").is_some_and(|set| set.parse() != Ok(port));
+        let status = match name {
+            _ if has_moved || crashes(manifest, world) => return Reply::Absent,
+            API_SERVER if manifest.contains("--anonymous-auth=false") => 401,
+            API_SERVER if !self.is_served(host) => 500,
+            _ if manifest.contains("--authorization-always-allow-paths=/metrics") => 403,
+            _ => 200,
+        };
+        response(status, &Json::Null)
+    }
+
+    fn read_api(&self, path: &str) -> Reply {
+        let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
+        let object = match path.rsplit('/').collect::<Vec<_>>()[..] {
+            ["readyz", ..] => Some(json!("ok")),
+            ["nodes", ..] => Some(self.page_of_nodes(parameters)),
+            [name, "nodes", ..] => {
+                self.node_objects().into_iter().find(|node| node["metadata"]["name"] == name)
+            }
+            [name, "leases", ..] => Some(self.lease(name)),
+            // Only a pod that passes its probes is read.
+            [pod, "pods", ..] => {
+                PORTS.iter().find(|(name, _)| pod.starts_with(name)).map(ready_pod)
+            }
+            _ => None,
+        };
+        object.map_or_else(|| response(404, &Json::Null), |object| response(200, &object))
+    }
+
+    fn page_of_nodes(&self, parameters: &str) -> Json {
+        let parameter = |name: &str| parameters.split('&').find_map(|pair| pair.strip_prefix(name));
+        let number = |name: &str| parameter(name).and_then(|text| text.parse::<usize>().ok());
+        let mut nodes = self.node_objects();
+        if let Some(name) = parameter("fieldSelector=metadata.name%3D") {
+            nodes.retain(|node| node["metadata"]["name"] == name);
+        }
+        let start = number("continue=").unwrap_or(0);
+        let end = nodes.len().min(start + number("limit=").unwrap_or(nodes.len()));
+        let token = if end < nodes.len() { end.to_string() } else { String::new() };
+        json!({ "items": nodes[start..end], "metadata": { "continue": token } })
+    }
+
+    fn node_objects(&self) -> Vec<Json> {
+        const SILENT: (&str, &str) = ("Unknown", "Kubelet stopped posting node status.");
+        let faults = &self.kubernetes;
+        let reporting = if faults.lacks_cni { ("False", NO_NETWORK) } else { ("True", "") };
+        let mut objects = Vec::new();
+        for (host, node) in &faults.nodes {
+            let ready = if !node.has_kubelet || self.dead.contains(host) {
+                SILENT
+            } else if faults.without_runtime.contains(host) {
+                ("False", "container runtime is down")
+            } else {
+                reporting
+            };
+            objects.push(node_object(&node.name, ready, node.has_disk_pressure));
+        }
+        for number in 0..faults.other_nodes {
+            let ready = if number < faults.silent_nodes { SILENT } else { reporting };
+            let mut object = node_object(&format!("other{number}"), ready, false);
+            // A node with many images is that large.
+            object["status"]["images"] = json!([{ "names": ["x".repeat(20_000)] }]);
+            objects.push(object);
+        }
+        objects
+    }
+
+    fn lease(&self, component: &str) -> Json {
+        let faults = &self.kubernetes;
+        let leader = faults
+            .nodes
+            .iter()
+            .find(|(host, node)| node.candidates.contains(&component) && self.is_served(host));
+        let (holder, renewed) = match leader {
+            Some((_, node)) if !faults.idle.contains(component) => {
+                (format!("{}_1", node.name), lease_time() - faults.leader_clock_lag)
+            }
+            _ => ("cp0_1".to_owned(), 1000),
+        };
+        let timestamp =
+            |time| OffsetDateTime::from_unix_timestamp(time).ok()?.format(&Rfc3339).ok();
+        json!({ "spec": {
+            "holderIdentity": holder,
+            "leaseDurationSeconds": 15,
+            "acquireTime": timestamp(0),
+            "renewTime": timestamp(renewed),
+        } })
+    }
+}
+
+/// Returns a Unix time that advances with the timer of the test, which may be behind `ORIGIN`.
+fn lease_time() -> i64 {
+    static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    let shifted = Instant::now() + Duration::from_secs(1_000_000_000);
+    i64::try_from((shifted - *ORIGIN).as_secs()).unwrap_or_default()
+}
+
+fn node_object(name: &str, (status, message): (&str, &str), has_disk_pressure: bool) -> Json {
+    let conditions = json!([
+        { "type": "DiskPressure", "status": if has_disk_pressure { "True" } else { "False" } },
+        { "type": "Ready", "status": status, "message": message },
+    ]);
+    json!({
+        "metadata": { "name": name },
+        "status": { "conditions": conditions, "nodeInfo": { "kubeletVersion": "v1.34.1" } },
+    })
+}
+
+fn ready_pod((name, _): &(&str, u16)) -> Json {
+    json!({ "status": { "containerStatuses": [{ "name": name, "ready": true }] } })
+}
+
+fn response(status: u16, object: &Json) -> Reply {
+    let mut body = object.to_string().into_bytes();
+    body.truncate(BODY_LIMIT);
+    Reply::Http { status, body: body.into() }
+}
+
+fn manifest<'w>(world: &'w World, component: &str) -> &'w str {
+    world.text(&manifest_path(component)).unwrap_or_default()
+}
+
+fn kubelet_state(world: &World) -> &str {
+    world.units.get("kubelet.service").and_then(Option::as_ref).map_or("", |unit| &unit.active)
+}
+
+fn has_kubelet(world: &World) -> bool {
+    let is_broken = world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("broken"));
+    !is_broken && !matches!(kubelet_state(world), "inactive" | "failed")
+}
+
+fn runs(world: &World, program: &str) -> Reply {
+    let manifest = manifest(world, program);
+    let error = if manifest.contains(FATAL_TO_LEADER) {
+        Some("F1015 00:49:48.857664 1 node_ipam_controller.go:118] Invalid --cluster-cidr")
+    } else {
+        crashes(manifest, world).then_some("Error: the setting is broken")
+    };
+    let last = error.map(|line| EndedRun {
+        ending: Ending::Status(1),
+        ago: Duration::ZERO,
+        log: vec![line.to_owned()],
+    });
+    let unit_state = kubelet_state(world).to_owned();
+    Reply::Runs(Box::new(Runs { unit_state, last, ..Runs::default() }))
+}
