@@ -99,8 +99,7 @@ fn expect_recovery(cluster: &ServingCluster) {
 }
 
 fn expect_without_state(destination: &str, code: i32, part: &str) {
-    let dir = tempfile::tempdir().unwrap();
-    let run = Workspace::at(dir).run(&["status", "-detailed-exitcode", destination]);
+    let run = Workspace::empty().run(&["status", "-detailed-exitcode", destination]);
     let text = text(&run.expect_exit(code));
     assert!(text.contains(part) && !text.contains("No member responds"), "{text}");
 }

@@ -412,6 +412,18 @@ async fn certificate_without_the_name_of_the_endpoint_is_an_outage() {
     assert_contains(&outage, "not valid for this name");
 }
 
+/// <https://github.com/kube-vip/kube-vip/issues/309>
+#[tokio::test(start_paused = true)]
+async fn load_balancer_that_passes_nothing_on_is_an_outage() {
+    for reply in [Reply::Absent, Reply::failed("timed out")] {
+        let cluster = Cluster::new().await;
+        cluster.reply(CP0, r#""path":"/readyz""#, reply.clone());
+        cluster.expect(&["endpoint_unreachable"]).await;
+        cluster.reply(CP1, r#""path":"/readyz""#, reply);
+        cluster.expect(&["kubernetes_down", "endpoint_unreachable"]).await;
+    }
+}
+
 /// <https://github.com/siderolabs/talos/issues/9984>
 #[tokio::test(start_paused = true)]
 async fn node_whose_runtime_is_down_is_not_mistaken_for_one_without_a_cni() {

@@ -1,5 +1,5 @@
 //! Sends the queries of the observation from a node's host. Nothing is asked of an endpoint or an
-//! API server that has just failed to answer, so an outage costs one timeout.
+//! API server that has just failed to answer, so the timeouts of an outage do not add up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -84,6 +84,11 @@ pub(in crate::kubeadm) async fn observe(
         observer.kubelet(),
         observer.has_cni_config(),
     )?;
+    let endpoint = match endpoint {
+        // The same request works at the node's own API server, so the query is not what has failed.
+        Readiness::Unknown(why) if api_server == Some(Readiness::Ready) => Readiness::NotReady(why),
+        endpoint => endpoint,
+    };
     let mut health = NodeHealth {
         name: Some(observer.node_name.clone()),
         endpoint: observer.endpoint.clone(),
@@ -199,7 +204,13 @@ impl<'c> Observer<'c> {
             Some(Connection::Open | Connection::Unknown) | None => {}
         }
         let kubeconfig = if self.is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
-        Ok(match self.get(Route::Kubeconfig(kubeconfig.to_owned()), "/readyz").await? {
+        let route = Route::Kubeconfig(kubeconfig.to_owned());
+        let mut reply = self.get(route.clone(), "/readyz").await?;
+        // A load balancer takes a while to drop a backend, and clients retry too.
+        if Readiness::of(&reply) != Readiness::Ready {
+            reply = self.get(route, "/readyz").await?;
+        }
+        Ok(match reply {
             // A load balancer without a backend does that.
             Reply::Absent => Readiness::NotReady("it closes the connection".to_owned()),
             // Every client with the cluster's CA fails in the same way.
