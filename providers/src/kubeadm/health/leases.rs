@@ -17,6 +17,8 @@ const RETRY_SECONDS: u64 = 2;
 const MAX_RETRY_SECONDS: u64 = 30;
 /// The seconds after its election in which a leader starts its controllers, and may fail at that.
 const STARTUP_SECONDS: i64 = 10;
+/// The seconds in which a candidate and its API server start.
+const RESTART_SECONDS: u64 = 60;
 
 /// A `Lease` object. Its times are by the clock of the holder.
 #[derive(Clone, Debug, PartialEq)]
@@ -74,6 +76,16 @@ impl Lease {
         self.renewed - self.acquired >= STARTUP_SECONDS
     }
 
+    /// Returns true if an idle lease is to be expected, because a candidate or its API server has
+    /// only run for `age`. After a restart or a restore, a candidate first watches it expire.
+    pub fn awaits_election(&self, age: Duration) -> bool {
+        // Leaders that fail at once are always young. A lease that was released has no such holder.
+        if !self.is_established() && !self.holder.is_empty() {
+            return false;
+        }
+        age.as_secs() < self.seconds.unsigned_abs().saturating_add(RESTART_SECONDS)
+    }
+
     /// Returns true if a run on the host `hostname` has failed right after it was elected. A leader
     /// that merely loses its API server keeps trying for ten seconds before it exits.
     pub fn has_ended(&self, run: &EndedRun, hostname: &str, now: i64) -> bool {
@@ -101,6 +113,14 @@ impl Lease {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn election_after_a_restart_is_no_outage_unless_the_last_leader_failed_at_once() {
+        for (acquired, age, awaits) in [(10, 20, true), (10, 200, false), (98, 20, false)] {
+            let lease = Lease { holder: "cp0_1".into(), acquired, renewed: 100, seconds: 15 };
+            assert_eq!(lease.awaits_election(Duration::from_secs(age)), awaits, "{acquired} {age}");
+        }
+    }
 
     #[test]
     fn only_a_failure_right_after_the_own_election_is_certain() {

@@ -443,7 +443,14 @@ impl<'c> Observer<'c> {
 
     /// Returns the verdict on a lease that is not renewed, with the evidence of this node.
     async fn idle(&self, component: Component, lease: &Lease) -> Result<Verdict, WorldError> {
-        let (runs, now) = self.runs(evidence::query_of(component, &self.node_name)).await?;
+        let ((runs, now), (api_server, _)) = tokio::try_join!(
+            self.runs(evidence::query_of(component, &self.node_name)),
+            self.runs(evidence::query_of(Component::ApiServer, &self.node_name)),
+        )?;
+        let mut processes = runs.process.iter().chain(&api_server.process);
+        if processes.any(|process| lease.awaits_election(process.age)) {
+            return Ok(Readiness::Unknown("a new leader is being elected".to_owned()).into());
+        }
         let has_exited = runs.last.iter().any(|run| lease.has_ended(run, &self.hostname, now));
         Ok(Verdict {
             readiness: Readiness::NotReady(lease.describe_idle(component)),
