@@ -18,6 +18,7 @@ mod cluster;
 mod compromise;
 mod data_faults;
 mod docs;
+mod effective_kubernetes;
 mod etcd_version;
 mod external_etcd;
 mod findings;
