@@ -12,7 +12,7 @@ use super::problem::Problem;
 use super::view::View;
 use super::{
     cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, node_checks,
-    quorum, recommendations, start_checks,
+    process_checks, quorum, recommendations, start_checks,
 };
 
 /// How a finding affects the exit status.
@@ -475,6 +475,22 @@ pub const CHECKS: &[Check] = &[
         in_plan: true,
         meaning: "A Node is short of disk space, memory or process IDs.",
         run: node_checks::node_under_pressure,
+    },
+    Check {
+        name: "component_cannot_restart",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A control plane component or a kubelet runs, but its host could not start it \
+                  again.",
+        run: process_checks::cannot_restart,
+    },
+    Check {
+        name: "change_not_in_effect",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A component has other flags than its manifest, or a component or a kubelet is \
+                  older than a file that it reads only at startup.",
+        run: process_checks::not_in_effect,
     },
     Check {
         name: "cni_missing",

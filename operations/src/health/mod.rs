@@ -17,6 +17,7 @@ mod node_checks;
 mod peer_links;
 pub mod preflight;
 mod problem;
+mod process_checks;
 pub(super) mod quorum;
 mod recommendations;
 pub mod report;

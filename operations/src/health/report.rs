@@ -25,7 +25,7 @@ use super::diagnosis::{Clocks, measure};
 use super::hashkv::{Hashes, stopped};
 use super::status::{ClusterStatus, MemberHost, detect_members, may_have_member, survey};
 use super::view::View;
-use super::{evidence, peer_links, quorum, start_checks};
+use super::{evidence, peer_links, process_checks, quorum, start_checks};
 use crate::backup::list::SnapshotLocation;
 
 /// What to report on.
@@ -148,6 +148,10 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     api_servers.retain(|(host, expiry)| {
         !is_reported_with_member(host, expiry.as_ref().ok(), hosts, &observations)
     });
+    let (outdated_nodes, unstartable_nodes) = tokio::join!(
+        process_checks::find_outdated(patient, &kubernetes),
+        process_checks::find_unstartable(patient, &kubernetes),
+    );
     let view = View {
         hosts,
         observations: &observations,
@@ -168,6 +172,8 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         clocks,
         hashes,
         unstartable,
+        outdated_nodes,
+        unstartable_nodes,
     };
     let results = CHECKS.iter().flat_map(|check| check.findings(&view));
     let (recommendations, findings) =
@@ -303,8 +309,10 @@ impl Checks for PlanChecks {
     ) -> Inspection {
         let mut clusters = query_nodes(look, look, Kubernetes::among(stored), is_reached).await;
         clusters.retain(|cluster| cluster.nodes.iter().any(|node| node.report.is_ok()));
+        let outdated_nodes = process_checks::find_outdated(look, &clusters).await;
+        let view = View { kubernetes: &clusters, outdated_nodes, now, ..View::default() };
         Inspection {
-            findings: findings_of_plan(&View { kubernetes: &clusters, now, ..View::default() }),
+            findings: findings_of_plan(&view),
             control_planes: clusters.iter().map(Kubernetes::condition).collect(),
         }
     }

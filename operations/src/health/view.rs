@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::quorum::lineage::{Consent, DataAction, Denial, Standing, permit};
 use quorate_engine::value::Value;
@@ -17,6 +18,7 @@ use super::evidence::Evidence;
 use super::hashkv::Hashes;
 use super::peer_links::HostFirewalls;
 use super::problem::Problem;
+use super::process_checks::OutdatedNode;
 use super::start_checks::Unstartable;
 use super::status::{ClusterStatus, MemberHost};
 
@@ -34,6 +36,8 @@ pub(super) struct View<'a> {
     pub returned: Vec<Returned<'a>>,
     /// The Kubernetes clusters, with what their nodes have reported.
     pub kubernetes: &'a [Kubernetes],
+    /// The nodes whose processes lack a change to their files.
+    pub outdated_nodes: Vec<OutdatedNode<'a>>,
     /// The current Unix time.
     pub now: i64,
     /// True if the hosts do not come from a state, as in `status HOST`.
@@ -58,6 +62,8 @@ pub(super) struct View<'a> {
     pub hashes: Vec<Hashes>,
     /// The members that run, but could not start again.
     pub unstartable: Vec<Unstartable<'a>>,
+    /// Why programs on the Kubernetes nodes could not start again.
+    pub unstartable_nodes: Vec<Diagnostic>,
 }
 
 impl View<'_> {

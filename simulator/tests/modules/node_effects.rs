@@ -208,3 +208,18 @@ async fn renewal_names_the_other_static_pods_that_mount_a_renewed_file() {
         assert_contains(&warnings, "mv /etc/kubernetes/manifests/kube-vip.yaml");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn stopped_kubelet_does_not_block_a_renewal() {
+    let mut cluster = Cluster::new().await;
+    cluster.pass(ALMOST_A_YEAR);
+    let kubelet = "kubelet.service";
+    cluster.hosts[1].world().units.get_mut(kubelet).unwrap().as_mut().unwrap().active =
+        "inactive".into();
+    let kubeconfigs =
+        || [1, 2].map(|host| read(&cluster.hosts[host], "/etc/kubernetes/admin.conf"));
+    let before = kubeconfigs();
+    let (_, outcome) = cluster.try_apply(&config(""), Goal::RenewOnly).await;
+    assert!(outcome.failed.is_empty(), "{outcome:?}");
+    assert!(kubeconfigs().iter().zip(&before).all(|(after, before)| after != before));
+}

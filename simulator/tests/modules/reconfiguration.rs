@@ -26,7 +26,7 @@ const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
 const DAY: i64 = 86_400;
 
 /// Changes something of each kind.
-const AUDIT: &str = r#"
+pub(crate) const AUDIT: &str = r#"
     files                 = { "/etc/kubernetes/audit/policy.yaml" = "rules: []" }
     kubelet_configuration = { maxPods = 50 }
     cluster_configuration = {
@@ -39,7 +39,7 @@ const AUDIT: &str = r#"
     }"#;
 
 /// One member on infra0, and Kubernetes nodes by the number of their host.
-fn config_with(nodes: &str, workers: &str, inputs: &str) -> String {
+pub(crate) fn config_with(nodes: &str, workers: &str, inputs: &str) -> String {
     hcl(&ALL[..1], "")
         + &format!(
             r#"
@@ -61,19 +61,19 @@ fn config_with(nodes: &str, workers: &str, inputs: &str) -> String {
         )
 }
 
-fn config(inputs: &str) -> String {
+pub(crate) fn config(inputs: &str) -> String {
     config_with("cp0 = 1, cp1 = 2", "worker0 = 3", inputs)
 }
 
 /// The cluster of [`config`], with infra4 to spare.
-struct Cluster {
-    bench: Bench,
-    hosts: Vec<Arc<Fake>>,
+pub(crate) struct Cluster {
+    pub(crate) bench: Bench,
+    pub(crate) hosts: Vec<Arc<Fake>>,
     simulation: Arc<Simulation>,
 }
 
 impl Cluster {
-    async fn new() -> Cluster {
+    pub(crate) async fn new() -> Cluster {
         static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
         let fixture = FIXTURE.get_or_init(async || Fixture::new(&NAMES, &config("")).await);
         let (bench, fakes, simulation) = fixture.await.copy();
@@ -84,11 +84,11 @@ impl Cluster {
         cluster
     }
 
-    fn nodes(&self) -> &[Arc<Fake>] {
+    pub(crate) fn nodes(&self) -> &[Arc<Fake>] {
         &self.hosts[1..3]
     }
 
-    fn pass(&mut self, seconds: i64) {
+    pub(crate) fn pass(&mut self, seconds: i64) {
         self.bench.advance_clock(seconds);
         self.simulation.set_time(self.bench.env.now());
     }
@@ -98,23 +98,27 @@ impl Cluster {
     }
 
     /// Applies, asserts that the next plan is empty, and returns the notes of the plan.
-    async fn converge(&self, hcl: &str) -> String {
+    pub(crate) async fn converge(&self, hcl: &str) -> String {
         let planned = self.bench.apply(hcl).await;
         assert_eq!(self.bench.plan(hcl).await.changes, [""; 0]);
         planned.notes.join("\n")
     }
 
-    async fn try_apply(&self, hcl: &str, options: impl Into<PlanOptions>) -> (Planned, Outcome) {
+    pub(crate) async fn try_apply(
+        &self,
+        hcl: &str,
+        options: impl Into<PlanOptions>,
+    ) -> (Planned, Outcome) {
         let (planned, outcome) = self.bench.attempt(hcl, options.into(), true).await.unwrap();
         (planned, outcome.unwrap())
     }
 
-    async fn refusal(&self, hcl: &str) -> String {
+    pub(crate) async fn refusal(&self, hcl: &str) -> String {
         self.bench.attempt(hcl, PlanOptions::default(), false).await.err().unwrap()
     }
 
     /// Returns the programs that were restarted on a host since [`Cluster::forget_steps`].
-    fn restarted(&self, host: usize) -> Vec<String> {
+    pub(crate) fn restarted(&self, host: usize) -> Vec<String> {
         let world = self.hosts[host].world();
         let program = |op: &Op| match op {
             Op::Run { argv, .. } if argv[0] == "mv" => argv[2].rsplit('/').next().map(String::from),
@@ -135,7 +139,7 @@ impl Cluster {
         world.files.keys().map(unmarked).collect()
     }
 
-    fn assert_serving(&self) {
+    pub(crate) fn assert_serving(&self) {
         let ready: Vec<bool> = self.simulation.api_servers().into_values().collect();
         assert_eq!(ready, [true; 2]);
     }
@@ -159,7 +163,7 @@ impl Cluster {
 }
 
 #[track_caller]
-fn assert_contains(text: &str, part: &str) {
+pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
@@ -509,7 +513,7 @@ async fn single_node_announces_its_downtime() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_node_gets_the_settings_of_the_others() {
+pub(crate) async fn new_node_gets_the_settings_of_the_others() {
     let cluster = Cluster::new().await;
     cluster.converge(&config(AUDIT)).await;
     cluster.hosts[1].fault(0, HostFault::Unreachable);

@@ -163,7 +163,9 @@ impl Procedure<'_> {
     /// Returns the step that checks the programs that restart, with the files that they will have.
     fn start_gate(&self) -> Option<Step> {
         let work = self.work;
-        if work.restarted.is_empty() && !work.restarts_kubelet {
+        let mut components = work.restarted.clone();
+        components.retain(|component| self.must_come_back(*component));
+        if components.is_empty() && !work.restarts_kubelet {
             return None;
         }
         let (mut written, removed): (BTreeSet<String>, _) =
@@ -180,8 +182,7 @@ impl Procedure<'_> {
             address: self.node.address.clone(),
             settings: Some(Versions { recorded: self.wanted.clone(), wanted: self.wanted.clone() }),
         };
-        let programs =
-            Programs { components: work.restarted.clone(), has_kubelet: work.restarts_kubelet };
+        let programs = Programs { components, has_kubelet: work.restarts_kubelet };
         let change = Change { node, regenerated: work.regenerated.clone(), written, removed };
         Some(startup::gate(self.host(), Stop { change: Some(change), ..Stop::of(programs) }))
     }
@@ -340,6 +341,10 @@ impl Procedure<'_> {
         // An interrupted run may be what has broken it.
         if !self.only_renews() || self.work.is_resumed {
             return true;
+        }
+        // A kubelet that is down stops nothing now, and restarts the pods when it is back.
+        if self.excused.contains(&Part::Kubelet) {
+            return false;
         }
         if component == Component::ApiServer {
             return self.is_serving || self.have_certificates_expired();
