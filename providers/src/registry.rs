@@ -8,7 +8,7 @@ use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
 use crate::host;
-use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode};
+use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, RollingMachines};
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
@@ -36,7 +36,8 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
-        .verifier(verify, safeguards);
+        .machines(Arc::new(RollingMachines))
+.verifier(verify, safeguards);
     registry
 }
 

@@ -659,7 +659,8 @@ pub enum Op {
         image: String,
     },
     /// Has the kubelet run `etcd --version` as a static pod, and removes that pod again. The pod
-    /// mounts nothing and opens no port.
+    /// mounts nothing and opens no port. An image of kube-proxy or kube-scheduler runs that
+/// program instead.
     TestPod {
         /// The absolute path of the temporary manifest.
         manifest: String,

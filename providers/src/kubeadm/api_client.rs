@@ -21,6 +21,7 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::drain::{NodeChange, NodeQuery};
 use super::health::{Purpose, observe};
 use super::in_effect::Expected;
 use super::kubeconfig::Kubeconfig;
@@ -70,6 +71,8 @@ enum Call {
     Keys,
     SetEtcd(Option<ExternalEtcd>),
     SetLocalEtcd(LocalEtcd),
+    Nodes(NodeQuery),
+    ChangeNode(NodeChange),
 }
 
 /// How a host reaches an API server.
@@ -174,11 +177,22 @@ pub(super) fn set_local_etcd(host: &Host, etcd: LocalEtcd) -> Step {
     Step::on(host, Op::Call { request: request(Call::SetLocalEtcd(etcd)), what: what.to_owned() })
 }
 
+/// Queries what a drain depends on. See [`super::drain::decode`].
+pub(super) fn query_nodes(host: &Host, query: NodeQuery) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Nodes(query)) })
+}
+
+/// Returns the operation that drains or uncordons a node.
+pub(super) fn change_node(change: NodeChange, what: String) -> Op {
+    Op::Call { request: request(Call::ChangeNode(change)), what }
+}
+
 impl ApiServerCall {
     /// Runs one of this module's queries.
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
         match &self.api_server {
             Call::NodeConfig(request) => return request.answer(caller).await,
+            Call::Nodes(query) => return Ok(query.answer(caller).await),
             Call::Startup(stop) => return stop.answer(caller).await,
             Call::InEffect(expected) => return expected.answer(caller).await,
             _ => {}
@@ -226,8 +240,11 @@ impl ApiServerCall {
         }
     }
 
-    /// Runs the step from [`set_etcd`] or [`set_local_etcd`].
+    /// Runs the step from [`change_node`], [`set_etcd`] or [`set_local_etcd`].
     pub(crate) async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        if let Call::ChangeNode(change) = &self.api_server {
+            return change.run(caller).await;
+        }
         let edit = |config| match &self.api_server {
             Call::SetEtcd(etcd) => with_etcd(config, etcd.as_ref()),
             Call::SetLocalEtcd(etcd) => with_local_etcd(config, etcd),
@@ -250,7 +267,7 @@ impl ApiServerCall {
 }
 
 /// A client for the API server of one host.
-struct Client<'c> {
+pub(super) struct Client<'c> {
     caller: &'c Caller,
     socket: SocketAddr,
     tls: Arc<ClientConfig>,
@@ -258,7 +275,7 @@ struct Client<'c> {
 
 impl Client<'_> {
     /// Reads the host's files. The inner error is a problem with those files.
-    async fn of(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
+    pub async fn of(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
         let (mut files, kubeconfig) =
             tokio::try_join!(caller.read(&[MANIFEST]), Kubeconfig::read(caller, ADMIN_CONF))?;
         let manifest = files.pop().flatten();
@@ -280,7 +297,7 @@ impl Client<'_> {
         self.send(path, (Method::PUT, body.to_string())).await
     }
 
-    async fn send(&self, path: &str, message: (Method, String)) -> Result<Reply, WorldError> {
+    pub async fn send(&self, path: &str, message: (Method, String)) -> Result<Reply, WorldError> {
         let url = format!("https://{}{path}", self.socket);
         let Some(endpoint) = Endpoint::parse(&url) else { return Ok(invalid_url(&url)) };
         self.caller.reply(&endpoint, Some(self.tls.clone()), message, LIMIT).await

@@ -87,7 +87,10 @@ impl Expected {
         let what = format!("the files of {} are in effect", self.programs.describe());
         let asks = vec![api_client::in_effect(host, self)];
         let condition = CONDITION.into();
-        Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT })
+        Step::on(
+            host,
+            Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
+        )
     }
 }
 

@@ -22,6 +22,7 @@ use super::cluster::{self, Captured, ControlPlaneAttrs};
 use super::declared::Declared;
 use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
+use super::turn::NodeHost;
 use super::{ca_key, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -97,7 +98,7 @@ impl Resource for KubeadmJoin {
         let cluster_object = cluster_of(request.config);
         let cluster = ControlPlaneAttrs::read(cluster_object)?;
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
-        // The `kubeadm_cluster` drains and deletes control plane nodes itself.
+        // The `kubeadm_cluster` deletes the Node objects of control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
         let computed = [Node::via(leaves_via), Node::control_plane(is_control_plane)];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
@@ -138,7 +139,7 @@ impl Resource for KubeadmJoin {
         Ok(planned)
     }
 
-    /// The `kubeadm_cluster` drains and deletes the control plane nodes that it no longer lists.
+    /// `machines/removal.rs` adds the drain, and the deletion of a worker's Node object.
     ///
     /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
     /// certificates and data of an etcd member on the same host.
@@ -149,13 +150,12 @@ impl Resource for KubeadmJoin {
             return Vec::new();
         }
         let mut steps = Vec::new();
-        // Only a worker has `via`. It is drained first, because only its kubelet can stop its pods.
+        // Only a worker has `via`.
         if let Some(recorded_via) = &node.via {
             // The cluster may have chosen another node while this one was unreachable.
             let mut clusters = request.spanning.iter();
             let current_via = clusters.find_map(|cluster| ControlPlaneAttrs::of(cluster).via());
             let via = current_via.as_ref().unwrap_or(recorded_via);
-            steps.extend(node::drain_and_delete(via, &node.node_name));
             // An interrupted join may have left its bootstrap token there.
             steps.push(files::remove(via, &node.token_file()));
         }
@@ -182,7 +182,7 @@ impl Resource for KubeadmJoin {
     /// configurations with a new bootstrap token. So a saved plan has neither in plaintext.
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
-        if steps.is_empty() {
+        if !steps.iter().any(node::sets_up_node) {
             return Ok(Realized { after, steps });
         }
         let node = Node::read(&after)?;
@@ -239,6 +239,17 @@ pub(super) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
 pub(super) fn control_plane_name(object: &Value) -> Option<String> {
     let node = Node::of(object);
     if node.control_plane() == Some(true) { node.node_name() } else { None }
+}
+
+/// Returns the node of a `kubeadm_join` object, unless it is on a directory host.
+pub(super) fn node_host(object: &Value) -> Option<NodeHost> {
+    let node = Node::of(object);
+    let host = node.host().filter(|host| !host.is_dir())?.into_host();
+    Some(NodeHost {
+        name: node.node_name()?,
+        host,
+        is_control_plane: node.control_plane() == Some(true),
+    })
 }
 
 fn cluster_of(config: &Value) -> &Value {

@@ -166,17 +166,6 @@ pub(super) fn delete(via: &Host, name: &str) -> Step {
     command(via, &["kubectl", "--kubeconfig", ADMIN_CONF, "delete", &name, "--ignore-not-found"])
 }
 
-/// Evicts a node's pods, and deletes it. The pods of a lost node never terminate.
-pub(super) fn drain_and_delete(via: &Host, name: &str) -> [Step; 2] {
-    // With a selector, draining succeeds even if the node never joined or was deleted.
-    let node = format!("--selector=kubernetes.io/hostname={name}");
-    let pods = ["--ignore-daemonsets", "--delete-emptydir-data", "--force"];
-    // That timeout starts at the end of a pod's grace period.
-    let limits = ["--skip-wait-for-delete-timeout=1", "--timeout=300s"];
-    let drain = ["kubectl", "--kubeconfig", ADMIN_CONF, "drain", &node];
-    [command(via, &[&drain[..], &pods, &limits].concat()), delete(via, name)]
-}
-
 /// Gives each planned write its content from `files`, by path.
 pub(super) fn fill(
     steps: &mut [Step],

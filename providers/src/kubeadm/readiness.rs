@@ -101,7 +101,7 @@ impl<'a> NewNode<'a> {
         if found.facts.kubelet_version.known == Some(None) {
             missing.push("kubelet");
         }
-        // Other nodes are drained and deleted through a control plane node.
+        // Other nodes are deleted through a control plane node.
         if self.is_control_plane && found.lacks_kubectl {
             missing.push("kubectl");
         }

@@ -1,9 +1,10 @@
-//! Restarts one API server with new etcd settings, while another one serves.
+//! Restarts one API server while another one serves, and the other components with it.
 
 use std::time::Duration;
 
+use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::WaitStatus;
-use quorate_engine::world::{Ask, Host, Op, Reply, Step};
+use quorate_engine::world::{Ask, Host, Look, Op, Reply, Step, WorldError};
 
 use super::api_client::{readiness, readiness_of};
 use super::component::Component;
@@ -11,9 +12,8 @@ use super::health::gate;
 use super::in_effect::{self, Programs};
 use super::node::{self, API_SERVER, MANIFEST};
 use super::startup::{self, Stop};
+use crate::host::files;
 
-/// A temporary copy of the manifest for editing, outside the static pod directory.
-const TEMP_MANIFEST: &str = "/etc/kubernetes/kube-apiserver.yaml.next";
 /// The annotation that makes the kubelet restart the API server even if its flags stay the same.
 ///
 /// Every restart changes it, so that "a process newer than its manifest" always becomes true, also
@@ -25,6 +25,11 @@ const LIMIT: Duration = Duration::from_secs(300);
 const ANOTHER_SERVES: &str = "another serves";
 /// The condition of the wait after a restart.
 const READY: &str = "ready";
+/// The condition of the wait for processes that are newer than their manifests.
+const REPLACED: &str = "components replaced";
+/// The label that makes the kubelet restart a pod whose manifest is otherwise unchanged. Unlike
+/// annotations, labels exist in each of kubeadm's manifests.
+const LABEL: &str = "quorate/restarted";
 
 /// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
 /// wait for the new process. `mark` must differ from that of the previous restart.
@@ -36,15 +41,61 @@ pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
     );
     // The old process is still ready for a while, so only one newer than the manifest counts.
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
-    // The kubelet would run a copy in its own directory as a second pod, so the edit is elsewhere.
-    let restart = [
-        startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))),
-        node::command(host, &["cp", "--preserve", MANIFEST, TEMP_MANIFEST]),
-        node::command(host, &["sed", "--in-place", &edit, TEMP_MANIFEST]),
-        node::command(host, &["mv", TEMP_MANIFEST, MANIFEST]),
-        wait(host, READY, "the new API server is ready", vec![process, readiness(host)]),
-    ];
-    until_another_is_ready(host, nodes).into_iter().chain(restart).collect()
+    let mut steps = Vec::from_iter(until_another_is_ready(host, nodes));
+    steps.push(startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))));
+    steps.extend(replace_manifest(host, Component::ApiServer, MANIFEST, &edit));
+    steps.push(wait(host, READY, "the new API server is ready", vec![process, readiness(host)]));
+    steps
+}
+
+/// Returns the `sed` expression that gives a manifest a label value that it has never had. `now` is
+/// the Unix time.
+pub(super) fn relabel(occasion: &str, now: i64) -> String {
+    let mark = &sha256_hex(format!("{occasion} {now}").as_bytes())[..12];
+    format!("\\#{LABEL}:#d; s#^  labels:#&\\n    {LABEL}: r{mark}#")
+}
+
+/// Replaces a component's manifest with a copy of `source` that `sed` has edited.
+pub(super) fn replace_manifest(
+    host: &Host,
+    component: Component,
+    source: &str,
+    edit: &str,
+) -> [Step; 3] {
+    // The kubelet would run a copy in its own directory as a second pod.
+    let next = format!("{}/{}.yaml.next", node::DIR, component.name());
+    [
+        node::command(host, &["cp", "--preserve", source, &next]),
+        node::command(host, &["sed", "--in-place", edit, &next]),
+        node::command(host, &["mv", &next, &component.manifest()]),
+    ]
+}
+
+/// Returns the names of the components that `host` has, and the steps that restart them as they
+/// are. Unlike a signal, a new label also ends the kubelet's back-off.
+///
+/// # Errors
+/// Fails if the host is unreachable.
+pub async fn all_components(
+    look: &dyn Look,
+    host: &Host,
+    now: i64,
+) -> Result<(Vec<String>, Vec<Step>), WorldError> {
+    let queries =
+        Component::ALL.map(|component| files::ask_secret(host, &component.manifest()).query);
+    let replies = look.ask(host, queries.into()).await?;
+    let mut names = Vec::new();
+    let mut steps = Vec::new();
+    let mut processes = Vec::new();
+    for (component, reply) in Component::ALL.into_iter().zip(replies) {
+        let Reply::File(_) = reply else { continue };
+        let manifest = component.manifest();
+        names.push(component.name().to_owned());
+        steps.extend(replace_manifest(host, component, &manifest, &relabel("restart", now)));
+        processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
+    }
+    steps.push(wait(host, REPLACED, "the components have new processes", processes));
+    Ok((names, steps))
 }
 
 /// Returns the `sed` expression that sets `--etcd-servers` in a manifest.
@@ -96,7 +147,10 @@ pub fn is_wait(step: &Step) -> bool {
         return true;
     }
     let Op::Await { condition, .. } = &step.op else { return false };
-    condition == READY || condition == ANOTHER_SERVES || gate::is_gate(step)
+    condition == READY
+        || condition == REPLACED
+        || condition == ANOTHER_SERVES
+        || gate::is_gate(step)
 }
 
 fn serves(readiness: &Reply) -> bool {
@@ -116,9 +170,11 @@ pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     if let Some(status) = gate::status(step, replies) {
         return status;
     }
-    let is_gate = matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES);
-    match replies {
-        [restarting, others @ ..] if is_gate => may_restart(restarting, others),
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    match (condition.as_str(), replies) {
+        (Some(ANOTHER_SERVES), [restarting, others @ ..]) => may_restart(restarting, others),
+        (Some(REPLACED), _) if replies.iter().all(node::runs) => WaitStatus::Met,
+        (Some(REPLACED), _) => WaitStatus::Pending("the kubelet has not started all".to_owned()),
         _ => has_started(replies),
     }
 }

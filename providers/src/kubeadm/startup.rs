@@ -274,7 +274,10 @@ pub fn gate(host: &Host, stop: Stop) -> Step {
     let what = format!("{} could start again", stop.programs.describe());
     let asks = vec![stop.ask(host)];
     let condition = CONDITION.into();
-    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT })
+    Step::on(
+        host,
+        Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
+    )
 }
 
 /// Returns the query of a [`gate`], or `None` for any other step.

@@ -1,6 +1,6 @@
 //! The kubelet as etcd's service manager.
 
-mod dropin;
+pub(crate) mod dropin;
 pub mod failure_log;
 mod inputs;
 pub(crate) mod readiness;

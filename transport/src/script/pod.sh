@@ -13,6 +13,8 @@ with_test_pod() (
     trap remove_test_pod EXIT
     trap 'exit 1' HUP INT TERM PIPE
     case $3 in *[!A-Za-z0-9._:/@-]*) echo "$3 is not the name of an image." && exit 1 ;; esac
+    # A node without a member has no image of etcd.
+    case $3 in */kube-proxy:*) program=kube-proxy ;; */kube-scheduler:*) program=kube-scheduler ;; *) program=etcd ;; esac
     logs=${POD_LOGS_DIR:-/var/log/pods}/kube-system_$pod-
     # Whoever can write to this directory is root anyway, so links in it are no risk.
     rm -f -- "$manifest" && cat >"$staged" <<X && mv -fT -- "$staged" "$manifest" || exit
@@ -21,7 +23,7 @@ kind: Pod
 metadata: {name: $pod, namespace: kube-system}
 spec:
   containers:
-  - {name: test, image: "$3", imagePullPolicy: IfNotPresent, command: [etcd, --version]}
+  - {name: test, image: "$3", imagePullPolicy: IfNotPresent, command: [$program, --version]}
   automountServiceAccountToken: false
   hostNetwork: true
   restartPolicy: OnFailure
@@ -76,7 +78,7 @@ explain_test_pod() {
 }
 # etcd checks the architecture before its flags. The member overrides that in its environment.
 has_printed_version() {
-    version_line='etcd Version|ETCD_UNSUPPORTED_ARCH'
+    version_line='etcd Version|ETCD_UNSUPPORTED_ARCH|Kubernetes v'
     grep -qsE "$version_line" -- "$logs"*/test/*.log && return
     # cri-dockerd has a log file only if Docker's logging driver is json-file.
     [ -S /run/cri-dockerd.sock ] && [ $((polls % 10)) = 9 ] || return

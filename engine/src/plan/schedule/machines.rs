@@ -22,6 +22,10 @@ impl Scheduler<'_> {
                 let Some(input) = self.node_of(*input) else { continue };
                 self.insert_into_chain(input, &jobs[..position]);
             }
+            for later in &turn.precedes {
+                let Some(later) = self.node_of(*later) else { continue };
+                self.insert_into_chain(later, &[jobs[position]]);
+            }
             for earlier in &turn.follows {
                 let Some(earlier) = self.node_of(*earlier) else { continue };
                 self.insert_into_chain(jobs[position], &[earlier]);

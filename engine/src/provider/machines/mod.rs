@@ -91,6 +91,15 @@ pub struct MachineTurn {
     pub inputs: Vec<Job>,
     /// The jobs that should finish first, such as the join of a node that takes over its pods.
     pub follows: Vec<Job>,
+    /// The jobs that should wait for it, such as the removal of the runtime of a node that leaves.
+    pub precedes: Vec<Job>,
+}
+
+impl MachineTurn {
+    /// Returns a turn that is ordered only among the other turns.
+    pub fn of(job: Job) -> MachineTurn {
+        MachineTurn { job, inputs: Vec::new(), follows: Vec::new(), precedes: Vec::new() }
+    }
 }
 
 /// The steps around a change.

@@ -33,6 +33,7 @@ use super::external_etcd::ControlPlane;
 use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
 use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
+use super::turn::NodeHost;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
@@ -304,6 +305,14 @@ pub(super) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
     let nodes =
         ControlPlaneAttrs::of(object).queried().or_else(|| ControlPlaneAttrs::of(object).nodes());
     nodes.into_iter().flatten().filter(|(_, node)| !node.host.is_dir()).collect()
+}
+
+/// Returns the nodes that an object lists, without directory hosts.
+pub(super) fn node_hosts(object: &Value) -> Vec<NodeHost> {
+    let nodes = real_nodes(object).into_iter();
+    nodes
+        .map(|(name, node)| NodeHost { name, host: node.host.into_host(), is_control_plane: true })
+        .collect()
 }
 
 /// Leaves out the nodes on missing hosts. Returns `None` if any other reply is not one to

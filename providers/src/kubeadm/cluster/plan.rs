@@ -172,11 +172,12 @@ impl Case<'_> {
         Some(name)
     }
 
-    /// Drains and deletes the control plane nodes that the configuration no longer lists.
+    /// Deletes the control plane nodes that the configuration no longer lists.
+    /// `machines/removal.rs` adds their drains.
     fn delete_removed_nodes(&self, via: &Host) -> Vec<Step> {
         let stored = ControlPlaneAttrs::of(self.prior).nodes().unwrap_or_default();
         let removed = stored.keys().filter(|name| !self.wanted.nodes.contains_key(*name));
-        removed.flat_map(|name| node::drain_and_delete(via, name)).collect()
+        removed.map(|name| node::delete(via, name)).collect()
     }
 
     /// Warns for as long as the configuration names a version that the cluster has not reached.

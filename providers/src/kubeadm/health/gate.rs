@@ -35,6 +35,7 @@ pub fn until_works(host: &Host, excused: &Parts) -> Step {
         asks: vec![api_client::health(host, Purpose::Gate)],
         progress: Vec::new(),
         limit: LIMIT,
+        retry: None,
     };
     Step::on(host, wait)
 }

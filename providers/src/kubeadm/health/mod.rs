@@ -255,7 +255,7 @@ impl NodeHealth {
 }
 
 /// Says why a reply does not have what was asked for.
-fn why_unusable(reply: &Reply) -> String {
+pub(super) fn why_unusable(reply: &Reply) -> String {
     match reply {
         Reply::Value(why) => why.as_str().unwrap_or_default().to_owned(),
         _ => api_client::response_body(reply).err().unwrap_or_else(|| "invalid response".into()),
@@ -263,7 +263,7 @@ fn why_unusable(reply: &Reply) -> String {
 }
 
 /// Returns the object in a complete, successful response.
-fn object_in(reply: &Reply) -> Option<Json> {
+pub(super) fn object_in(reply: &Reply) -> Option<Json> {
     api_client::response_body(reply).ok().filter(Json::is_object)
 }
 
@@ -273,7 +273,7 @@ fn unix_time(field: &Json) -> Option<i64> {
 }
 
 /// Returns the elements of a field, or none if it is not a list.
-fn elements(field: &Json) -> impl Iterator<Item = &Json> {
+pub(super) fn elements(field: &Json) -> impl Iterator<Item = &Json> {
     field.as_array().into_iter().flatten()
 }
 

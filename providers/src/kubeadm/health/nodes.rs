@@ -3,14 +3,11 @@
 use quorate_engine::world::{Host, Look, Reply};
 use serde_json::Value as Json;
 
-use super::{NodeHealth, Part, Readiness, elements, object_in, unix_time, why_unusable};
+use super::{NodeHealth, Part, Readiness, elements, unix_time};
 use crate::kubeadm::api_client::{self, Route};
+use crate::kubeadm::paging;
 use crate::kubelet::failure_log::plain;
 
-/// The number of nodes in a page. A response is cut off at 1 MiB, and a Node has about 10 kB.
-const PAGE_SIZE: usize = 64;
-/// Enough for Kubernetes' limit of 5,000 nodes. It ends a list that a host makes endless.
-const MAX_PAGES: usize = 1000;
 /// The reason code of the CRI. The API has no field for it, so the kubelet puts it in the message.
 const NO_NETWORK: &str = "reason:NetworkPluginNotReady";
 const PRESSURES: [&str; 3] = ["DiskPressure", "MemoryPressure", "PIDPressure"];
@@ -98,29 +95,10 @@ pub(in crate::kubeadm) async fn list(
     route: Route,
     name: Option<&str>,
 ) -> Result<Vec<NodeObject>, String> {
-    let selector = name.map(|name| format!("&fieldSelector=metadata.name%3D{name}"));
-    let selector = selector.unwrap_or_default();
-    let mut nodes = Vec::new();
-    let mut page_size = PAGE_SIZE;
-    let mut token = String::new();
-    for _ in 0..MAX_PAGES {
-        let path = format!("/api/v1/nodes?limit={page_size}&continue={token}{selector}");
+    let get = |path: String| {
         let query = api_client::get(host, route.clone(), &path).query;
-        let mut replies = look.ask(host, vec![query]).await.map_err(|error| error.detail)?;
-        let reply = replies.pop().unwrap_or(Reply::Absent);
-        let Some(page) = object_in(&reply) else {
-            let is_cut_off = matches!(reply, Reply::Http { status: 200, .. });
-            if !is_cut_off || page_size == 1 {
-                return Err(why_unusable(&reply));
-            }
-            page_size /= 2;
-            continue;
-        };
-        nodes.extend(elements(&page["items"]).take(page_size).map(NodeObject::of));
-        match page["metadata"]["continue"].as_str() {
-            None | Some("") => return Ok(nodes),
-            Some(next) => token = next.to_owned(),
-        }
-    }
-    Err(format!("the list has more than {MAX_PAGES} pages"))
+        async move { Ok(look.ask(host, vec![query]).await?.pop().unwrap_or(Reply::Absent)) }
+    };
+    paging::list(get, "/api/v1/nodes", name.map(|name| ("metadata.name", name)), NodeObject::of)
+        .await
 }

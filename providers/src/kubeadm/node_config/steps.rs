@@ -13,7 +13,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 
@@ -33,9 +32,6 @@ use crate::kubeadm::startup::{self, Change, Stop};
 
 const SERVING_PAIR: [&str; 2] =
     ["/etc/kubernetes/pki/apiserver.crt", "/etc/kubernetes/pki/apiserver.key"];
-/// The label that makes the kubelet restart a pod whose manifest is otherwise unchanged. Unlike
-/// annotations, labels exist in each of kubeadm's manifests.
-const LABEL: &str = "quorate/restarted";
 
 /// What changes on a node.
 #[derive(Default, PartialEq)]
@@ -245,7 +241,12 @@ impl Procedure<'_> {
             if work.regenerated.contains(&component) {
                 steps.push(self.kubeadm(&["init", "phase", "control-plane", component.phase()]));
             }
-            steps.extend(self.restart(component, &component.manifest(), &self.relabel("change")));
+            steps.extend(restart::replace_manifest(
+                host,
+                component,
+                &component.manifest(),
+                &restart::relabel("change", self.now),
+            ));
         }
         let declared = self.wanted.cluster_fields();
         let mut awaited = work.restarted.clone();
@@ -289,7 +290,7 @@ impl Procedure<'_> {
             steps.extend(self.put_back(KUBELET_CONFIG));
             steps.extend(self.restart_kubelet(self.recorded));
         }
-        let mut edit = self.relabel("rollback");
+        let mut edit = restart::relabel("rollback", self.now);
         // The members may have changed since an interrupted run made the backup. A renewal does not
         // follow the configuration, so its endpoints may be the older ones.
         if !self.is_renewal_only {
@@ -299,7 +300,12 @@ impl Procedure<'_> {
         let mut restored = self.work.restarted.clone();
         restored.retain(|component| self.running.listeners.contains_key(component.name()));
         for &component in &restored {
-            steps.extend(self.restart(component, &self.backup(&component.manifest()), &edit));
+            steps.extend(restart::replace_manifest(
+                host,
+                component,
+                &self.backup(&component.manifest()),
+                &edit,
+            ));
         }
         for &component in &restored {
             let listener = self.current_listener(component);
@@ -448,23 +454,6 @@ impl Procedure<'_> {
 
     fn upload(&self) -> Step {
         self.kubeadm(&["init", "phase", "upload-config", "all"])
-    }
-
-    /// Returns the `sed` expression that gives a manifest a label value that it has never had.
-    fn relabel(&self, occasion: &str) -> String {
-        let mark = &sha256_hex(format!("{occasion} {}", self.now).as_bytes())[..12];
-        format!("\\#{LABEL}:#d; s#^  labels:#&\\n    {LABEL}: r{mark}#")
-    }
-
-    /// Replaces a component's manifest with an edited copy of `source`.
-    fn restart(&self, component: Component, source: &str, edit: &str) -> [Step; 3] {
-        // The kubelet would run a copy in its own directory as a second pod.
-        let next = format!("{CHANGE_DIR}/{}.yaml", component.name());
-        [
-            node::command(self.host(), &["cp", "--preserve", source, &next]),
-            node::command(self.host(), &["sed", "--in-place", edit, &next]),
-            node::command(self.host(), &["mv", &next, &component.manifest()]),
-        ]
     }
 
     fn current_listener(&self, component: Component) -> String {

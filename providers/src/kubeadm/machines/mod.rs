@@ -1,0 +1,235 @@
+//! Gives the changes of a plan their [turns](super::turn): restarts of a container runtime or a
+//! kubelet, and removals of nodes.
+
+mod backup;
+mod removal;
+mod service;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::plan::Job;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::provider::machines::{
+    MachineAction, MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Look, Op, Reply, Step, UnitVerb};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::component::Component;
+use super::node::KUBELET;
+use super::status::Kubernetes;
+use super::turn::{self, Attempt, NodeHost, Nodes, Rollout, Survey};
+use crate::host::startup::starts_runtime;
+
+/// The rolling procedure within a plan.
+#[derive(Debug)]
+pub struct RollingMachines;
+
+/// The nodes of a cluster whose turns depend on their health or their pods.
+#[derive(Serialize, Deserialize)]
+struct SurveyRequest {
+    cluster: Nodes,
+    selected: BTreeSet<String>,
+}
+
+#[async_trait::async_trait]
+impl Machines for RollingMachines {
+    fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
+        let clusters = clusters(plan);
+        let mut planner = Planner {
+            plan,
+            clusters: &clusters,
+            static_pod_hosts: static_pod_hosts(plan),
+            turns: Vec::new(),
+            requests: BTreeMap::new(),
+            result: MachineRollout::default(),
+        };
+        for object in &plan.objects {
+            match kind(object) {
+                "systemd_service" => planner.restart_service(object),
+                "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
+                "kubeadm_node" | "kubeadm_external_etcd" => planner.reconfigure_nodes(object),
+                "kubeadm_cluster" => planner.remove_control_plane_nodes(object),
+                "kubeadm_join" => planner.remove_node(object),
+                _ => {}
+            }
+        }
+        planner.finish()
+    }
+
+    async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
+        let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
+        let mut surveys = BTreeMap::new();
+        for (name, SurveyRequest { cluster, selected }) in requests {
+            surveys.insert(name, Survey::take(look, &cluster, &selected).await);
+        }
+        json!(surveys)
+    }
+
+    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+        service::status(step, replies).or_else(|| turn::status(step, replies))
+    }
+}
+
+/// The order of the turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// What an interrupted run wrote may be bad, so it is verified or rolled back first.
+    ResumedService,
+    /// A broken machine has nothing to lose.
+    BrokenService,
+    /// The components need a runtime that works.
+    Service,
+    /// See [`quorate_engine::provider::Planned::rollout_rank`].
+    Settings(u8),
+    /// Evicted pods need the other nodes, and a blocked drain should hold up nothing else.
+    Removal,
+}
+
+struct Planner<'a> {
+    plan: &'a PlannedChanges<'a>,
+    clusters: &'a [Rollout],
+    /// The hosts whose kubelet runs an etcd member.
+    static_pod_hosts: Vec<Host>,
+    turns: Vec<(Rank, MachineTurn)>,
+    /// By the name of the cluster.
+    requests: BTreeMap<String, SurveyRequest>,
+    result: MachineRollout,
+}
+
+impl<'a> Planner<'a> {
+    /// Returns the node on a machine, with its cluster.
+    fn node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+        self.clusters.iter().find_map(|rollout| {
+            let mut nodes = rollout.cluster.nodes.iter();
+            Some((rollout, nodes.find(|node| node.host.address() == host.address())?))
+        })
+    }
+
+    fn runs_static_pod_member(&self, host: &Host) -> bool {
+        self.static_pod_hosts.iter().any(|other| other.address() == host.address())
+    }
+
+    fn request_survey(&mut self, Rollout { cluster, .. }: &Rollout, node: &NodeHost) {
+        let new = || SurveyRequest { cluster: cluster.clone(), selected: BTreeSet::new() };
+        let request = self.requests.entry(cluster.name.clone()).or_insert_with(new);
+        request.selected.insert(node.name.clone());
+    }
+
+    /// Orders and describes a change that has its gates and its rollback already, because its type
+    /// knows that it is on a node.
+    fn reconfigure_nodes(&mut self, object: &ObjectChange<'_>) {
+        let Some((job, planned)) = object.apply else { return };
+        if let Some(rank) = planned.rollout_rank {
+            self.turns.push((Rank::Settings(rank), MachineTurn::of(job)));
+        }
+        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
+            self.describe_restarts(object, job, steps);
+        }
+    }
+
+    /// Records what steps on one host restart.
+    fn describe_restarts(&mut self, object: &ObjectChange<'_>, job: Job, steps: &[Step]) {
+        let programs: Vec<String> = steps.iter().filter_map(restarted_program).collect();
+        if programs.is_empty() {
+            return;
+        }
+        let Some(host) = steps.first().and_then(|step| step.host.as_ref()) else { return };
+        let Some((rollout, node)) = self.node_on(host) else { return };
+        let turn = rollout.turn(node, MachineAction::Restart(programs), Attempt::First);
+        let mut disruption = turn.disruption;
+        disruption.objects.push(object.addr.clone());
+        self.result.disruptions.push((job, disruption));
+    }
+
+    fn finish(mut self) -> MachineRollout {
+        self.turns.sort_by_key(|(rank, _)| *rank);
+        self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
+        if !self.requests.is_empty() {
+            self.result.survey_request = Some(json!(self.requests));
+        }
+        let disruptions = self.result.disruptions.iter().map(|(_, disruption)| disruption);
+        self.result.warnings.extend(disruptions.filter_map(turn::blocked_warning));
+        self.result
+    }
+}
+
+fn is_on(object: &Value, host: &Host) -> bool {
+    Host::of_object(object).is_some_and(|own| own.address() == host.address())
+}
+
+fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {
+    &object.addr.block.kind
+}
+
+/// Returns the Kubernetes clusters that the state has, or that the plan begins to manage.
+fn clusters(plan: &PlannedChanges<'_>) -> Vec<Rollout> {
+    let planned = Kubernetes::among(&|kinds| {
+        let objects = plan.objects.iter().filter(|object| kinds.contains(&kind(object)));
+        objects.filter_map(|object| Some((object.addr.clone(), object.after?.clone()))).collect()
+    });
+    let mut clusters: BTreeMap<String, Nodes> = BTreeMap::new();
+    let mut joining: BTreeMap<String, Vec<NodeHost>> = BTreeMap::new();
+    for stored in Kubernetes::among(plan.stored) {
+        clusters.insert(stored.name(), Nodes::of(&stored));
+    }
+    let new_hosts: BTreeSet<&Host> = removal::setups(plan).map(|(_, host)| host).collect();
+    for planned in planned.iter().map(Nodes::of) {
+        let empty = || Nodes { nodes: Vec::new(), ..planned.clone() };
+        let cluster = clusters.entry(planned.name.clone()).or_insert_with(empty);
+        for node in planned.nodes {
+            if new_hosts.contains(&node.host) {
+                joining.entry(cluster.name.clone()).or_default().push(node);
+            } else {
+                cluster.add(node);
+            }
+        }
+    }
+    let rollout = |cluster: Nodes| {
+        let joining = joining.remove(&cluster.name).unwrap_or_default();
+        Rollout { joining, ..rollout_of(cluster, plan) }
+    };
+    clusters.into_values().map(rollout).collect()
+}
+
+fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> Rollout {
+    let mut leaving = BTreeSet::new();
+    for object in &plan.objects {
+        for node in removal::leaving_nodes(object) {
+            if Kubernetes::name_of(&object.addr.module) == cluster.name {
+                leaving.insert(node.name.clone());
+                // An interrupted removal may have taken it off the list of control plane nodes.
+                cluster.add(node);
+            }
+        }
+    }
+    let unusable = cluster.nodes.iter().filter(|node| plan.unusable.contains(&node.host));
+    cluster.unusable = unusable.map(|node| node.name.clone()).collect();
+    let survey = plan.survey.and_then(|surveys| Survey::deserialize(&surveys[&cluster.name]).ok());
+    let survey = survey.unwrap_or_else(|| Survey::assumed(&cluster));
+    Rollout { leaving, ..Rollout::new(cluster, survey) }
+}
+
+fn static_pod_hosts(plan: &PlannedChanges<'_>) -> Vec<Host> {
+    let members = (plan.stored)(&["etcd_static_pod"]);
+    members.iter().filter_map(|(_, member)| Host::of_object(member)).collect()
+}
+
+/// Returns the container runtime, the kubelet or the component that a step restarts.
+fn restarted_program(step: &Step) -> Option<String> {
+    match &step.op {
+        Op::Unit { name, verb: UnitVerb::Restart }
+            if name == KUBELET || starts_runtime(&step.op) =>
+        {
+            Some(name.trim_end_matches(".service").to_owned())
+        }
+        Op::Run { argv, .. } if argv.first()? == "mv" => {
+            let mut components = Component::ALL.into_iter();
+            let replaced = components.find(|component| argv.last() == Some(&component.manifest()));
+            Some(replaced?.name().to_owned())
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,276 @@
+//! The rolling procedure for a node. A reboot, a restart, a removal, and a change of the runtime or
+//! the kubelet all take their steps from [`Rollout::turn`]:
+//!
+//! 1. If its API server stops, wait until another one is ready.
+//! 2. If its pods stop, drain it.
+//! 3. Make the change.
+//! 4. Wait until Kubernetes works on the node.
+//! 5. Uncordon it, if Quorate has cordoned it.
+//!
+//! A member on the same machine adds its own gate and health check.
+
+mod survey;
+
+use std::collections::BTreeSet;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
+use quorate_engine::world::{Host, Reply, Step};
+
+use self::survey::ApiServer;
+use super::drain::cordon::{Cordon, Ready, Scheduling};
+use super::health::{Part, Parts, gate};
+use super::node::API_SERVER;
+use super::{drain, restart};
+
+pub use self::survey::{NodeHost, Nodes, Survey};
+
+/// A run through the nodes of one cluster.
+#[derive(Debug)]
+pub struct Rollout {
+    /// The cluster before the run.
+    pub cluster: Nodes,
+    /// What its nodes have reported.
+    pub survey: Survey,
+    /// The nodes that the run removes.
+    pub leaving: BTreeSet<String>,
+    /// The nodes that the run waits for before it touches a healthy one, if they are broken.
+    pub repaired: BTreeSet<String>,
+    /// The nodes that join before any leaves.
+    pub joining: Vec<NodeHost>,
+}
+
+/// Whether an earlier run has begun a node's change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// Whatever is broken on the node was broken before.
+    First,
+    /// The change itself may have broken the node.
+    Resumed,
+}
+
+/// The steps around the change of one node.
+#[derive(Debug)]
+pub struct NodeTurn {
+    /// The wait for another API server.
+    pub gate: Option<Step>,
+    /// The drain.
+    pub drain: Option<Step>,
+    /// The wait until the node works.
+    pub verify: Step,
+    /// The end of a drain.
+    pub uncordon: Option<Step>,
+    /// What the turn means for the operator.
+    pub disruption: Disruption,
+}
+
+impl Rollout {
+    /// Returns a run in which no node joins or leaves.
+    pub fn new(cluster: Nodes, survey: Survey) -> Rollout {
+        let (leaving, repaired, joining) = Default::default();
+        Rollout { cluster, survey, leaving, repaired, joining }
+    }
+
+    /// Returns the steps around an action on a node.
+    pub fn turn(&self, node: &NodeHost, action: MachineAction, attempt: Attempt) -> NodeTurn {
+        let (stops_pods, stops_api_server) = match &action {
+            // Containers outlive a restart of the kubelet and of the runtime.
+            MachineAction::Restart(programs) => {
+                (false, programs.iter().any(|program| program == API_SERVER))
+            }
+            MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
+        };
+        let mut disruption = Disruption::new(node.name.clone(), action);
+        disruption.cluster = Some(self.cluster.name.clone());
+        let mut gate = None;
+        if stops_api_server {
+            gate = self.until_another_api_server_is_ready(node);
+            disruption.is_api_down = gate.is_none() && self.survey.may_serve(node);
+        }
+        if stops_pods {
+            self.describe_drain(node, &mut disruption);
+        }
+        let name = self.survey.registered_name(node);
+        let is_drained = matches!(disruption.drain, Drain::Planned { .. });
+        let mut turn = NodeTurn {
+            gate,
+            drain: None,
+            verify: gate::until_works(&node.host, &self.excused(node, attempt)),
+            uncordon: None,
+            disruption,
+        };
+        if is_drained {
+            turn.drain = self.via().map(|via| drain::step(via, name));
+        }
+        // Without an API server, the survey could not see the cordon.
+        let may_have_been_drained =
+            attempt == Attempt::Resumed && stops_pods && !self.has_api_server();
+        if is_drained || may_have_been_drained || self.is_left_cordoned(node) {
+            turn.uncordon = self.via().map(|via| drain::uncordon(via, name));
+        }
+        turn
+    }
+
+    /// Returns true if a node does not work or takes no pods. It goes first: its change takes
+    /// nothing away, and the others may need it.
+    pub fn is_broken(&self, node: &NodeHost) -> bool {
+        self.has_own_failure(node) || self.is_left_cordoned(node)
+    }
+
+    /// Returns the step that ends the drain of an earlier run, if there was one and the node works.
+    pub(super) fn uncordon_if_healthy(&self, node: &NodeHost) -> Option<Step> {
+        if !self.is_left_cordoned(node) || self.has_own_failure(node) {
+            return None;
+        }
+        Some(drain::uncordon(self.via()?, self.survey.registered_name(node)))
+    }
+
+    fn has_own_failure(&self, node: &NodeHost) -> bool {
+        self.survey.failing(node).iter().any(|part| !part.is_shared())
+    }
+
+    /// Returns true if an earlier run has cordoned a node.
+    fn is_left_cordoned(&self, node: &NodeHost) -> bool {
+        let scheduling = self.survey.scheduling(node);
+        scheduling.is_some_and(|scheduling| scheduling.cordon == Some(Cordon::Quorate))
+    }
+
+    /// Returns the host whose API server gets the requests, or `None` if all are known to be down.
+    pub(super) fn via(&self) -> Option<&Host> {
+        let is_usable =
+            |node: &&NodeHost| self.survey.may_serve(node) || self.repaired.contains(&node.name);
+        let usable = self.cluster.control_planes().filter(is_usable);
+        let best = usable
+            .min_by_key(|node| (self.survey.api_server(node), self.leaving.contains(&node.name)));
+        best.map(|node| &node.host)
+    }
+
+    /// Returns `None` if the cluster has no spare API server.
+    fn until_another_api_server_is_ready(&self, node: &NodeHost) -> Option<Step> {
+        let staying =
+            self.cluster.control_planes().filter(|other| !self.leaving.contains(&other.name));
+        let joining = self.joining.iter().filter(|other| other.is_control_plane);
+        let mut others: Vec<&NodeHost> =
+            staying.chain(joining).filter(|other| other.host != node.host).collect();
+        // One unreachable host would fail the wait. If all are, it must: none stands in.
+        let is_reached =
+            |other: &&NodeHost| self.survey.api_server(other) != ApiServer::Unreachable;
+        if others.iter().any(is_reached) {
+            others.retain(is_reached);
+        }
+        let hosts: Vec<&Host> = others.into_iter().chain([node]).map(|node| &node.host).collect();
+        restart::until_another_is_ready(&node.host, &hosts)
+    }
+
+    fn describe_drain(&self, node: &NodeHost, disruption: &mut Disruption) {
+        let pods = self.survey.pods(node);
+        let obstacle = self.why_not_drained(node);
+        disruption.drain = match obstacle {
+            Some(why) => Drain::Skipped(why),
+            None => Drain::Planned {
+                pods: pods.map(|pods| pods.to_evict.len()),
+                blockers: pods.map(drain::Pods::blockers).unwrap_or_default(),
+            },
+        };
+        // A pod that is not evicted starts again after a reboot, with its volumes.
+        if obstacle.is_some() && disruption.action != MachineAction::Remove {
+            return;
+        }
+        disruption.lost = match pods {
+            Some(pods) => pods.losses(&node.name),
+            None => vec![format!("{}: any emptyDir data and bare pods (not listed)", node.name)],
+        };
+    }
+
+    fn why_not_drained(&self, node: &NodeHost) -> Option<NoDrain> {
+        if self.cluster.unusable.contains(&node.name) {
+            return Some(NoDrain::Lost);
+        }
+        if !self.has_api_server_for(node) {
+            return Some(NoDrain::NoApiServer);
+        }
+        let Some(own) = self.survey.scheduling(node) else { return Some(NoDrain::NotRegistered) };
+        if own.ready == Ready::Unknown {
+            return Some(NoDrain::Lost);
+        }
+        if !self.has_room_for_pods_of(node, own) {
+            return Some(NoDrain::OnlySchedulable);
+        }
+        None
+    }
+
+    fn has_api_server(&self) -> bool {
+        self.cluster.control_planes().any(|node| self.survey.may_serve(node))
+    }
+
+    /// Control plane nodes are repaired before the workers' turns. Otherwise, a run that resumes
+    /// while the only API server is still starting would reboot all workers without a drain.
+    fn has_api_server_for(&self, node: &NodeHost) -> bool {
+        if node.is_control_plane { self.has_api_server() } else { self.via().is_some() }
+    }
+
+    fn has_room_for_pods_of(&self, node: &NodeHost, own: &Scheduling) -> bool {
+        let is_successor = |other: &NodeHost| !other.is_control_plane && other.host != node.host;
+        if !node.is_control_plane && self.joining.iter().any(is_successor) {
+            return true;
+        }
+        let own_name = self.survey.registered_name(node);
+        self.survey.registered.iter().any(|(name, other)| {
+            // The pods of a node tolerate its taints, and are not known to tolerate more.
+            name != own_name && other.taints.is_subset(&own.taints) && self.takes_pods(name, other)
+        })
+    }
+
+    fn takes_pods(&self, name: &str, node: &Scheduling) -> bool {
+        if self.leaving.contains(name) {
+            return false;
+        }
+        match node.cordon {
+            None => node.ready == Ready::True,
+            Some(Cordon::Quorate) => self.cluster.nodes.iter().any(|known| {
+                self.repaired.contains(&known.name) && self.survey.registered_name(known) == name
+            }),
+            Some(Cordon::Operator) => false,
+        }
+    }
+
+    /// Returns the failures that cannot be blamed on the change of a node.
+    fn excused(&self, node: &NodeHost, attempt: Attempt) -> Parts {
+        let mut excused = self.survey.failing(node);
+        // No node works without the API, and waiting for it could block the repair of etcd.
+        if self.via().is_none() {
+            return excused;
+        }
+        // A bad change must not pass for an earlier fault, nor a broken node be uncordoned.
+        if attempt == Attempt::Resumed || self.is_left_cordoned(node) {
+            excused.retain(|part| part.is_shared());
+        }
+        // These were not read, but can be once the run has repaired an API server.
+        if !node.is_control_plane && !self.has_api_server() {
+            excused.retain(|part| !matches!(part, Part::Node | Part::Resources));
+        }
+        excused
+    }
+}
+
+/// Warns that a drain would not finish if it ran now.
+pub fn blocked_warning(disruption: &Disruption) -> Option<Diagnostic> {
+    if disruption.blockers().is_empty() {
+        return None;
+    }
+    let detail = format!(
+        "The drain of {} has to wait: {}. If that lasts, the run stops there.",
+        disruption.name,
+        disruption.blockers().join("; ")
+    );
+    Some(Diagnostic::warning("Drain is blocked", detail).help(drain::BUDGET_HELP))
+}
+
+/// Evaluates a wait of a turn. Returns `None` for other steps.
+pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    if restart::is_wait(step) {
+        return Some(restart::awaited(step, replies));
+    }
+    drain::status(step, replies)
+}
