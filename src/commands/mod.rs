@@ -125,7 +125,7 @@ pub enum Command {
     /// Restart the members one at a time, the leader last.
     #[command(after_help = "Example:\n  quorate restart infra0 infra1")]
     Restart(restart::RestartArgs),
-    /// Reboot the members' hosts one at a time, for example to patch them.
+    /// Reboot members and nodes one at a time, for example to patch them.
     #[command(
         after_help = "Example:\n  quorate reboot infra0\n  quorate reboot -before='apt-get -y upgrade'"
     )]

@@ -6,20 +6,21 @@ use std::time::Duration;
 
 use clap::Args as ClapArgs;
 use quorate_engine::advice::help;
-use quorate_engine::apply::{Progress, Stop as StopSignal};
+use quorate_engine::apply::Stop as StopSignal;
 use quorate_engine::plan::Safeguards;
 use quorate_engine::provider::host_checks::Checks as _;
 use quorate_engine::scope::Target;
 use quorate_operations::health::report::PlanChecks;
-use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request};
+use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request, Turn};
 use quorate_providers::etcd::find_cluster;
+use quorate_providers::kubeadm::turn::blocked_warning;
 
 use crate::args::{LockArgs, duration};
 use crate::backend::audit;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::review::{Field, rollout, step_line};
+use crate::review::{Field, KubernetesSummary, grouped, rollout, step_line};
 use crate::run::condition::{self, Condition, SECOND_QUERY_AFTER};
 use crate::run::maintenance::{begin, printer};
 use crate::run::session::{lock_state, registry, with_hosts};
@@ -29,9 +30,10 @@ use crate::wording::text::{clean, count, some_of};
 /// Arguments of `restart`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct RestartArgs {
-    /// The names of the members; omit for all members.
-    #[arg(value_name = "MEMBER")]
-    pub members: Vec<String>,
+    /// The names of members or Kubernetes nodes; omit to restart all members, or to reboot all
+    /// machines.
+    #[arg(value_name = "NAME")]
+    pub names: Vec<String>,
     /// The cluster, if the state contains several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
@@ -49,8 +51,8 @@ pub struct RestartArgs {
 /// Arguments of `reboot`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct RebootArgs {
-    /// Run this shell command as root on each host before its reboot, after leadership has moved
-    /// away. It is printed and journaled, so it must not contain secrets.
+    /// Run this shell command as root on each host before its reboot, after its drain and after
+    /// leadership has moved away. It is printed and journaled, so it must not contain secrets.
     #[arg(long, value_name = "COMMAND")]
     pub before: Option<String>,
     /// How long a host may take to come back.
@@ -66,7 +68,7 @@ pub fn restart(context: &mut Context, args: &RestartArgs) -> Result<Exit, Stop> 
     run(context, args, None)
 }
 
-/// Reboots the members' hosts, after showing a summary for approval.
+/// Reboots the hosts of members and nodes, after showing a summary for approval.
 pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
     let local_boot_id = std::fs::read_to_string(BOOT_ID).ok().map(|id| id.trim().into());
     let reboot = Reboot { before: args.before.clone(), timeout: args.timeout, local_boot_id };
@@ -74,12 +76,12 @@ pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
 }
 
 fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Result<Exit, Stop> {
-    let members = args.members.iter().map(|name| name.as_str().into()).collect();
+    let names = args.names.iter().map(|name| name.as_str().into()).collect();
     let (verb, before) = match &reboot {
         Some(reboot) => ("Reboot the hosts of", reboot.before.clone()),
         None => ("Restart", None),
     };
-    let request = Request { members, reboot };
+    let request = Request { names, reboot };
     let registry = registry();
     let now = now();
     let command = request.command();
@@ -88,7 +90,10 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     super::status::real_member_hosts(locked.state())?;
     let outcome = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
-        let plan = plan.map_err(|refusal| refusal.diagnostic)?;
+        let mut plan = plan.map_err(|refusal| refusal.diagnostic)?;
+        for warning in plan.disruptions().filter_map(blocked_warning) {
+            context.diagnostics.push(warning);
+        }
         if args.verbose {
             print_steps(context, &plan)?;
         }
@@ -99,26 +104,13 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             return Err(Stop::Cancelled);
         }
         context.ui.line("")?;
-        let members = count(plan.turns.len(), "member");
+        let has_only_members = plan.turns.len() == plan.rollout.stages.len();
+        let machines = count(plan.turns.len(), if has_only_members { "member" } else { "machine" });
         locked.note_plan(&plan.turns.iter().map(|turn| turn.steps()).collect::<Vec<_>>());
         // The plan locks its hosts itself.
         let runner = begin(hosts, interrupts, &mut locked, &[]).await?;
         let changed = plan.turns.iter().map(|turn| turn.host.clone()).collect();
-        // The member of each step. A step is done once the next one starts.
-        let step_members: Vec<_> = plan
-            .turns
-            .iter()
-            .flat_map(|turn| vec![turn.member.clone(); turn.steps().len()])
-            .collect();
-        let test_pods = plan.test_pods.len();
-        let mut started = 0_usize;
-        let mut print = printer(context);
-        let report = |progress: Progress<'_>| {
-            started += usize::from(matches!(progress, Progress::Started(_)));
-            print(progress);
-        };
-        let result = plan.run::<Stop>(runner, &registry, report).await;
-        drop(print);
+        let result = plan.run::<Stop>(runner, &registry, printer(context)).await;
         if result.is_err() && *interrupts.stop.borrow() == StopSignal::Run {
             // The findings may explain the failure.
             let objects = locked.state().cluster_objects(&registry);
@@ -135,13 +127,12 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             found = query().await;
         }
         let Condition { mut lines, problem } = found;
-        let left: BTreeSet<_> =
-            step_members.iter().skip(started.saturating_sub(test_pods + 1)).collect();
+        let left: BTreeSet<_> = plan.turns.iter().map(|turn| &turn.name).collect();
         let left = some_of(left);
         if result.is_ok() {
             let line = match &problem {
-                None => format!("The rolling {command} of {members} is complete."),
-                Some(problem) => format!("The rolling {command} of {members} is done. {problem}"),
+                None => format!("The rolling {command} of {machines} is complete."),
+                Some(problem) => format!("The rolling {command} of {machines} is done. {problem}"),
             };
             lines.insert(0, line.into());
         } else if !left.is_empty() {
@@ -154,32 +145,46 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
 }
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
-    let current = &plan.rollout.before;
-    let health = rollout::health_of(current);
-    let order = rollout::turns(&plan.rollout);
-    let names = |is_done| {
-        let turns = plan.turns.iter().filter(|turn| turn.is_done == is_done);
-        Some(some_of(turns.map(|turn| &turn.member))).filter(|names| !names.is_empty())
+    let names = |is_listed: fn(&&Turn) -> bool| {
+        let turns = plan.turns.iter().filter(is_listed);
+        Some(some_of(turns.map(|turn| &turn.name))).filter(|names| !names.is_empty())
     };
-    let downtime = rollout::downtime(&plan.rollout);
-    let changes = names(false).map(|names| format!("{verb} {names}"));
+    let changes = names(|turn| turn.stops_member()).map(|names| format!("{verb} {names}"));
     let command = before.map(|command| format!("As root, before each reboot: {command}"));
-    let skipped = names(true).map(|names| format!("{names} (done by an earlier run)"));
-    let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
-    vec![
-        ("Cluster", vec![format!("{cluster}: {health}")]),
+    let skipped =
+        names(|turn| turn.is_done()).map(|names| format!("{names} (done by an earlier run)"));
+    let mut fields = vec![
         ("Changes", changes.into_iter().collect()),
         ("Command", command.into_iter().collect()),
         ("Skipped", skipped.into_iter().collect()),
-        ("Order", rollout::rows(&order)),
-        ("Downtime", vec![downtime.unwrap_or(rollout::no_downtime(&order).to_owned())]),
-        ("Safeguards", rollout::safeguards(&safeguards)),
-        ("Data loss", vec!["None".to_owned()]),
-    ]
+    ];
+    let order = rollout::turns(&plan.rollout);
+    let downtime = rollout::downtime(&plan.rollout);
+    if !order.is_empty() {
+        let health = rollout::health_of(&plan.rollout.before);
+        let downtime = downtime.as_deref().unwrap_or(rollout::no_downtime(&order));
+        fields.insert(0, ("Cluster", vec![format!("{cluster}: {health}")]));
+        fields.extend([("Order", rollout::rows(&order)), ("Downtime", vec![downtime.to_owned()])]);
+    }
+    let nodes = plan.disruptions().filter_map(|turn| Some((turn.cluster.clone()?, turn.clone())));
+    for (name, turns) in grouped(nodes) {
+        let mut kubernetes = KubernetesSummary::of_turns(name, verb, turns);
+        if downtime.is_some() {
+            kubernetes.add_downtime_of_etcd();
+        }
+        fields.extend(kubernetes.fields());
+    }
+    let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
+    let mut lost: Vec<String> = plan.disruptions().flat_map(|turn| turn.lost.clone()).collect();
+    if lost.is_empty() {
+        lost.push("None".to_owned());
+    }
+    fields.extend([("Safeguards", rollout::safeguards(&safeguards)), ("Data loss", lost)]);
+    fields
 }
 
 fn print_steps(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
-    let turns = plan.turns.iter().map(|turn| (clean(&turn.member).into_owned(), turn.steps()));
+    let turns = plan.turns.iter().map(|turn| (clean(&turn.name).into_owned(), turn.steps()));
     let last = ("Final health check".to_owned(), plan.health_check.clone());
     let first = ("Before any change".to_owned(), plan.test_pods.clone());
     for (title, steps) in

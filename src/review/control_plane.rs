@@ -102,6 +102,14 @@ impl KubernetesSummary {
         summaries
     }
 
+    /// Summarizes the turns of a rolling restart or reboot, whose change begins with `verb`.
+    pub fn of_turns(name: String, verb: &str, order: Vec<Disruption>) -> KubernetesSummary {
+        let description = format!("{verb} {}", some_of(order.iter().map(|turn| &turn.name)));
+        let changes = vec![Change { kind: ChangeKind::Other, description }];
+        let downtime = downtime(None, &changes, &order);
+        KubernetesSummary { name, condition: None, changes, order, downtime }
+    }
+
     /// Returns the cluster's fields. One that does not change has only its condition.
     pub fn fields(&self) -> [Field; 4] {
         let title = match &self.condition {

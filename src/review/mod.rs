@@ -34,6 +34,7 @@ mod value;
 mod value_diff;
 
 pub use access::{Access, AccessKind, Effect};
+pub use control_plane::KubernetesSummary;
 pub use folded::is_folded;
 pub use headline::{counts, counts_done, no_changes_sentence, plan_counts};
 pub use node_changes::kubernetes_changes;

@@ -1,12 +1,14 @@
-//! Restarts the members of a cluster, or reboots their hosts, one at a time. The CLI and the
-//! simulator share this sequence.
+//! Restarts the members of a cluster, or reboots their hosts and the Kubernetes nodes that use it,
+//! one machine at a time. The CLI and the simulator share this sequence.
 //!
 //! Before a member stops, the state records its *incarnation*: the boot ID of its host, or the ID
 //! of its process. Another incarnation proves the restart, also to a run that resumes this one.
 //! Health alone does not: a member stays healthy for a moment after `systemctl reboot`, so the next
 //! host would go down too.
 
+mod machines;
 mod plan;
+mod planner;
 mod preflight;
 mod safety;
 mod startup;
@@ -15,13 +17,16 @@ mod turn;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_engine::advice::{Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::apply::{Halt, Progress, StepRunner, Stop, check_unchanged};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::provider::Registry;
+use quorate_engine::provider::machines::Disruption;
 use quorate_engine::value::Text;
 use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
 use quorate_transport::error;
+
+use turn::Method;
 
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
@@ -29,9 +34,9 @@ pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]
 pub struct Request {
-    /// The names of the members. Empty for all of them.
-    pub members: BTreeSet<Text>,
-    /// `None` to restart only the members' processes.
+    /// The names of members or nodes. Empty for all of them.
+    pub names: BTreeSet<Text>,
+    /// `None` to restart only processes.
     pub reboot: Option<Reboot>,
 }
 
@@ -47,6 +52,16 @@ pub struct Reboot {
 }
 
 impl Request {
+    /// Returns the command of `-before`.
+    pub fn before(&self) -> Option<&str> {
+        self.reboot.as_ref()?.before.as_deref()
+    }
+
+    /// Returns false for a restart without names, which restarts only etcd.
+    fn covers_nodes(&self) -> bool {
+        self.reboot.is_some() || !self.names.is_empty()
+    }
+
     /// Returns the name of the command.
     pub fn command(&self) -> &'static str {
         if self.reboot.is_some() { "reboot" } else { "restart" }
@@ -54,12 +69,19 @@ impl Request {
 }
 
 impl Plan {
-    /// Locks the hosts, checks that the plan is not stale, and runs its turns in order.
+    /// Returns what the remaining turns do to nodes, in order.
+    pub fn disruptions(&self) -> impl Iterator<Item = &Disruption> {
+        let pending = self.turns.iter().filter(|turn| !turn.is_done());
+        pending.filter_map(|turn| turn.disruption.as_ref())
+    }
+
+    /// Locks the hosts, checks that the plan is not stale, and runs its turns in order. Only those
+    /// that are not done remain in the plan.
     ///
     /// # Errors
-    /// Stops at the first failure. The same request then resumes with the remaining members.
+    /// Stops at the first failure. The same request then resumes with the remaining machines.
     pub async fn run<E: From<Diagnostic> + From<Halt>>(
-        mut self,
+        &mut self,
         mut runner: StepRunner<'_>,
         registry: &Registry,
         mut report: impl FnMut(Progress<'_>),
@@ -74,9 +96,10 @@ impl Plan {
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
         runner.operation = self.key.clone();
         runner.test_hosts(&self.test_pods, &mut report).await?;
-        for turn in std::mem::take(&mut self.turns) {
+        while let Some(turn) = self.turns.first().cloned() {
             let result = self.take_turn(&turn, &mut runner, &mut report).await;
             result.map_err(|halt| self.stopped_at(&turn, halt))?;
+            self.turns.remove(0);
         }
         runner.in_order(&self.health_check, Stop::Finish, report).await?;
         Ok(runner.save(None)?)
@@ -88,44 +111,92 @@ impl Plan {
         runner: &mut StepRunner<'_>,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        if turn.is_done {
-            return runner.in_order(&turn.verify, Stop::Finish, report).await;
-        }
         runner.in_order(&turn.prepare, Stop::Finish, &mut report).await?;
-        startup::check_again(runner.world, turn, &self.request).await.map_err(Halt::World)?;
-        // An incarnation from the plan could have ended since, which would pass for the restart.
-        let previous = turn.method.incarnation(runner.world, &turn.host).await;
-        let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
-        let previous = previous.map_err(Halt::World)?;
-        self.record.previous.insert(turn.member.clone(), previous.clone());
-        runner.save(Some(self.record.clone()))?;
-        let steps = turn.method.steps(&turn.host, &previous);
-        if self.request.reboot.is_some() {
-            reboot(turn, steps, &previous, runner, &mut report).await?;
-        } else {
-            runner.in_order(&steps, Stop::Finish, &mut report).await?;
+        // A drain that fails uncordons the node itself.
+        if let Some(drain) = &turn.drain {
+            runner.in_order(std::slice::from_ref(drain), Stop::Finish, &mut report).await?;
         }
-        runner.in_order(&turn.verify, Stop::Finish, report).await
+        if let Err(halt) = self.last_checks(turn, runner, &mut report).await {
+            // The machine has not stopped, so its node takes pods again if it still works.
+            if turn.is_cordoned
+                && runner.in_order(&turn.release, Stop::Abort, report).await.is_err()
+            {
+                return Err(still_cordoned(turn, halt));
+            }
+            return Err(halt);
+        }
+        if let Some(method) = &turn.method {
+            let result = self.restart(turn, method, runner, &mut report).await;
+            result.map_err(|halt| still_cordoned(turn, halt))?;
+        }
+        let result = runner.in_order(&turn.after_restart(), Stop::Finish, report).await;
+        result.map_err(|halt| still_cordoned(turn, halt))?;
+        self.record.finished.insert(turn.name.clone());
+        runner.save(Some(self.record.clone()))
     }
 
-    /// Adds the member and the next step to the error of a turn.
-    fn stopped_at(&self, Turn { member, host, .. }: &Turn, halt: Halt) -> Halt {
+    async fn last_checks(
+        &self,
+        turn: &Turn,
+        runner: &mut StepRunner<'_>,
+        report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        if !turn.last_steps.is_empty() {
+            runner.in_order(&turn.last_steps, Stop::Finish, report).await?;
+        }
+        startup::check_again(runner.world, turn, &self.request).await.map_err(Halt::World)
+    }
+
+    /// Ends the incarnation of a machine or its member, and waits for the next one.
+    async fn restart(
+        &mut self,
+        turn: &Turn,
+        method: &Method,
+        runner: &mut StepRunner<'_>,
+        report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        // An incarnation from the plan could have ended since, which would pass for the restart.
+        let previous = method.incarnation(runner.world, &turn.host).await;
+        let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
+        let previous = previous.map_err(Halt::World)?;
+        self.record.previous.insert(turn.name.clone(), previous.clone());
+        runner.save(Some(self.record.clone()))?;
+        let steps = method.steps(&turn.host, &previous);
+        match method {
+            Method::Reboot(_) => reboot(turn, steps, &previous, runner, report).await,
+            Method::Process { .. } => runner.in_order(&steps, Stop::Finish, report).await,
+        }
+    }
+
+    /// Adds the machine and the next step to the error of a turn.
+    fn stopped_at(&self, Turn { name, host, .. }: &Turn, halt: Halt) -> Halt {
         let error = match halt {
             Halt::World(error) if error.kind != Some(ErrorKind::InconsistentData) => error,
             other => return other,
         };
         let detail = format!(
-            "{}\nThe rolling {} stopped at {member}. The members after it were not changed.",
+            "{}\nThe rolling {} stopped at {name}. The machines after it were not changed.",
             error.detail,
             self.request.command()
         );
-        let help = help!(
+        let resume = help!(
             "Check the host {host} and `{}`. Then run the same command again: it continues with \
-             the members that are not done.",
+             the machines that are not done.",
             Quorate::Status
         );
+        let help = Help::join(error.help.clone().into_iter().chain([resume]), "\n");
         Halt::World(WorldError { detail, help: Some(help), ..error })
     }
+}
+
+/// Adds to an error that the node of a turn was not uncordoned.
+fn still_cordoned(turn: &Turn, mut halt: Halt) -> Halt {
+    if turn.is_cordoned
+        && let Halt::World(error) = &mut halt
+    {
+        error.detail += "\nThe node stays cordoned until a run finds that it works.";
+    }
+    halt
 }
 
 /// Sends the reboot command, and waits until the host no longer has the `previous` boot ID.
@@ -149,13 +220,13 @@ async fn reboot(
         Err(Halt::World(error)) => error,
         result => return result,
     };
-    let summary = match turn.method.incarnation(runner.world, &turn.host).await {
-        Ok(Some(boot_id)) if boot_id == *previous => "Host did not reboot",
+    let summary = match turn::boot_id(runner.world, &turn.host).await {
+        Some(boot_id) if boot_id == *previous => "Host did not reboot",
         _ => "Host did not come back",
     };
     Err(Halt::World(WorldError { summary, ..error }))
 }
 
 fn exited(turn: &Turn) -> WorldError {
-    error::world("Member is down", format!("{} has exited.", turn.member), "")
+    error::world("Member is down", format!("{} has exited.", turn.name), "")
 }

@@ -15,11 +15,14 @@ use quorate_engine::world::{Host, Look, Step, join_all};
 use quorate_providers::attrs;
 use quorate_providers::etcd::plan::membership::{compare_data, endpoints_from, unknown_status};
 use quorate_providers::etcd::plan::recorded_restart::ListedObject;
-use quorate_providers::etcd::{KnownMember, ManagedCluster, wait};
+use quorate_providers::etcd::{KnownMember, ManagedCluster};
 use quorate_providers::etcd_api::membership::Change;
-use quorate_providers::kubeadm::{api_servers, restart};
+use quorate_providers::kubeadm::api_servers;
+use quorate_providers::kubeadm::status::Kubernetes;
 
-use super::turn::{Method, Turn, before_command};
+use super::machines::{Inventory, Machine};
+use super::planner::{Planner, Stage};
+use super::turn::{Method, Turn};
 use super::{Request, preflight, safety, startup};
 
 /// The turns of a rolling restart or reboot.
@@ -87,45 +90,76 @@ pub async fn plan(
     request: Request,
     now: i64,
 ) -> Result<Plan, Refusal> {
-    preflight::check_state(state, registry, cluster, &request)?;
+    preflight::check_state(state, registry, cluster)?;
     let key: Text = format!("{} -target={}", request.command(), cluster.name).into();
     let record = record(state.checkpoint(&key), &request, now);
     let assumed = probe_members(look, state, registry).await;
     let clusters = group_into_clusters(&assumed, registry);
     let all = candidates(look, &clusters, &request).await;
     let own = || all.iter().filter(|member| cluster.contains(member.addr));
-    let is_named = |name: &Text| request.members.is_empty() || request.members.contains(name);
-    let selected: Vec<_> = own().filter(|member| is_named(&member.known.name)).collect();
     let hosts: BTreeSet<Host> = state.hosts(registry).collect();
     let hosts: Vec<Host> = hosts.into_iter().collect();
-    let pending: Vec<_> =
-        selected.iter().copied().filter(|member| !member.is_done(&record)).collect();
-    preflight::check_members(look, &hosts, &pending, &request).await?;
-
     let used =
         all.iter().map(|member| (member.known.host.clone(), member.known.client_url.clone()));
-    let servers = api_servers::find(look, &hosts, &used.collect::<Vec<_>>()).await;
-    let control_planes =
-        servers.iter().filter(|server| !server.is_stopped).map(|server| &server.host);
-    let planner =
-        Planner { all: &all, control_planes: control_planes.collect(), request: &request, record };
-    let rollout = rollout(&selected)?;
-    let turns = rollout.stages.iter().map(|stage| planner.turn(selected[stage.owner.object]));
-    let mut turns = turns.collect::<Result<Vec<_>, _>>()?;
-    // A member whose restart has begun may go down at any moment, so no other one precedes it.
-    let record = planner.record;
-    turns.sort_by_key(|turn| (!turn.is_done, !record.previous.contains_key(&turn.member)));
+    let mut servers = api_servers::find(look, &hosts, &used.collect::<Vec<_>>()).await;
+    servers.retain(|server| !server.is_stopped);
+    let inventory = if request.covers_nodes() {
+        Inventory::take(look, cluster, &Kubernetes::all(state, registry), &servers).await
+    } else {
+        Inventory::default()
+    };
+    let mut machines = inventory.select(cluster, own(), &request)?;
+    let is_pending = |machine: &&Machine<'_>| !Stage::of(machine, &record).has_restarted();
+    let pending: Vec<_> = machines.iter().filter(is_pending).collect();
+    preflight::check_nodes(state, registry, &pending, &request)?;
+    preflight::check_machines(look, &hosts, &pending, &request).await?;
+
+    let kubernetes = inventory.survey(look, &machines).await;
+    let api_servers = servers.iter().map(|server| &server.host).collect();
+    let planner = Planner {
+        all: &all,
+        api_servers,
+        kubernetes: &kubernetes,
+        request: &request,
+        record: &record,
+        now,
+    };
+    let rollout = sort(&mut machines, &planner)?;
+    let mut turns = Vec::new();
+    for machine in &machines {
+        turns.push(planner.turn(look, machine).await?);
+    }
     if let Some(violation) = safety::violation((state, registry), &clusters, &turns, now) {
         return Err(violation.into());
     }
     let test_pods = startup::check(look, &turns, &request).await?;
     let mut health_check = health_check(own(), &turns)?;
     let compare = own().find_map(Candidate::compare_data);
-    if let Some(first) = turns.iter_mut().find(|turn| !turn.is_done) {
+    if let Some(first) = turns.iter_mut().find(|turn| turn.stops_member()) {
         first.prepare.splice(0..0, compare.clone());
     }
-    health_check.extend(compare);
+    if !rollout.stages.is_empty() {
+        health_check.extend(compare);
+    }
     Ok(Plan { rollout, test_pods, turns, health_check, request, key, record, assumed })
+}
+
+/// Puts the machines in order, and returns the rollout of their members. Those precede the other
+/// nodes, unless a node is broken or an earlier run has begun its turn.
+fn sort(machines: &mut [Machine<'_>], planner: &Planner<'_>) -> Result<Rollout, Refusal> {
+    let members: Vec<_> = machines.iter().filter_map(|machine| machine.member).collect();
+    let mut rollout = rollout(&members)?;
+    machines.sort_by_cached_key(|machine| {
+        let mut names = rollout.stages.iter().map(|stage| &members[stage.owner.object].known.name);
+        let position = names.position(|name| *name == machine.name).unwrap_or(usize::MAX);
+        (Stage::of(machine, planner.record), planner.condition(machine), position)
+    });
+    // The summary shows the rollout, so it gets the final order.
+    rollout.stages.sort_by_key(|stage| {
+        let name = &members[stage.owner.object].known.name;
+        machines.iter().position(|machine| machine.name == *name)
+    });
+    Ok(rollout)
 }
 
 /// Returns the waits for all serving members but the last, which its turn has just verified.
@@ -133,7 +167,7 @@ fn health_check<'a>(
     members: impl Iterator<Item = &'a Candidate<'a>>,
     turns: &[Turn],
 ) -> Result<Vec<Step>, Refusal> {
-    let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.member == *name);
+    let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.name == *name);
     let others = members.filter(|member| !is_last(&member.known.name)).flat_map(Candidate::listed);
     others
         .filter(|member| member.listed.is_serving())
@@ -146,8 +180,8 @@ fn health_check<'a>(
 /// A run is resumed only with the same arguments, and for a limited time. Otherwise, the next
 /// month's run would skip the hosts that the failed one had patched.
 fn record(earlier: Option<&Checkpoint>, request: &Request, now: i64) -> Checkpoint {
-    let before = request.reboot.as_ref().and_then(|reboot| reboot.before.as_ref());
-    let arguments = sha256_hex(serde_json::json!([request.members, before]).to_string().as_bytes());
+    let before = request.before();
+    let arguments = sha256_hex(serde_json::json!([request.names, before]).to_string().as_bytes());
     let resumes = |earlier: &&Checkpoint| {
         earlier.arguments == arguments && now.saturating_sub(earlier.since) < RESUMABLE_FOR
     };
@@ -188,13 +222,7 @@ impl Candidate<'_> {
         Some(from.step(Change::CompareData(compare_data(self.cluster))))
     }
 
-    fn is_done(&self, record: &Checkpoint) -> bool {
-        let Some(previous) = record.previous.get(&self.known.name) else { return false };
-        let Some(current) = &self.incarnation else { return false };
-        previous != current
-    }
-
-    fn listed(&self) -> Result<ListedObject<'_>, Refusal> {
+    pub fn listed(&self) -> Result<ListedObject<'_>, Refusal> {
         let cluster = self.cluster;
         let KnownMember { object, name, .. } = &self.known;
         let unknown = || unknown_status(&format!("{name} cannot be restarted"), cluster);
@@ -207,7 +235,7 @@ impl Candidate<'_> {
 }
 
 /// Orders the restarts of one cluster's members, and checks that each keeps quorum.
-fn rollout(members: &[&Candidate<'_>]) -> Result<Rollout, Refusal> {
+pub(super) fn rollout(members: &[&Candidate<'_>]) -> Result<Rollout, Refusal> {
     let change = |(object, member): (usize, &&Candidate<'_>)| {
         Ok((ChangeRef { object, phase: ChangePhase::CreateOrUpdate }, member.listed()?.change()))
     };
@@ -220,80 +248,4 @@ fn rollout(members: &[&Candidate<'_>]) -> Result<Rollout, Refusal> {
         let detail = format!("{} cannot stop: {why}. Nothing was changed.", members[object].addr);
         Diagnostic::error("The quorum would be lost", detail).help(why.remediation(&before)).into()
     })
-}
-
-struct Planner<'a> {
-    all: &'a [Candidate<'a>],
-    control_planes: Vec<&'a Host>,
-    request: &'a Request,
-    record: Checkpoint,
-}
-
-impl Planner<'_> {
-    fn turn(&self, member: &Candidate<'_>) -> Result<Turn, Refusal> {
-        let host = &member.known.host;
-        let reboot = self.request.reboot.as_ref();
-        let is_done = member.is_done(&self.record);
-        let mut gates = Vec::new();
-        let mut data_checks = Vec::new();
-        let mut verify = Vec::new();
-        let control_plane = self.control_planes.iter().find(|other| other.name == host.name);
-        // This wait is the longest, so it precedes the quorum checks.
-        if let Some(node) = control_plane {
-            gates.extend(restart::until_another_is_ready(node, &self.control_planes));
-        }
-        let mut restarts = BTreeMap::new();
-        let mut objects = Vec::new();
-        for candidate in self.affected(member, is_done)? {
-            let affected = candidate.listed()?;
-            objects.push(affected.object.clone());
-            restarts.insert(candidate.addr.clone(), affected.change());
-            gates.extend(affected.gate()?);
-            data_checks.push(affected.verify_data_dir()?);
-            verify.push(affected.until_healthy()?);
-        }
-        verify.extend(control_plane.map(|node| restart::until_ready(node)));
-        let mut prepare = [gates.clone(), data_checks].concat();
-        if let Some(command) = reboot.and_then(|reboot| reboot.before.as_ref()) {
-            prepare.extend([before_command(host, command)].into_iter().chain(gates));
-        }
-        wait::set_timeouts(&member.known.object, &mut prepare);
-        let method = Method::of(&member.known.object, reboot)?;
-        Ok(Turn {
-            member: member.known.name.clone(),
-            host: host.clone(),
-            is_done,
-            restarts,
-            objects,
-            prepare,
-            method,
-            verify,
-        })
-    }
-
-    /// Returns the members that a turn stops. A reboot also stops those of other clusters.
-    fn affected<'m>(
-        &'m self,
-        member: &'m Candidate<'m>,
-        is_done: bool,
-    ) -> Result<Vec<&'m Candidate<'m>>, Refusal> {
-        let shares_host = |other: &&Candidate<'_>| {
-            self.request.reboot.is_some()
-                && other.addr != member.addr
-                && (other.known.host.name == member.known.host.name
-                    || other.incarnation == member.incarnation)
-        };
-        let mut affected = vec![member];
-        for other in self.all.iter().filter(shares_host) {
-            if other.cluster.members.contains_key(member.addr) {
-                return Err(preflight::shared_host(member, other));
-            }
-            if !is_done {
-                preflight::check_running(other)?;
-                rollout(&[other])?;
-            }
-            affected.push(other);
-        }
-        Ok(affected)
-    }
 }

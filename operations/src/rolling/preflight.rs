@@ -1,5 +1,7 @@
 //! Refuses a restart or reboot from which a member or the run itself would not recover.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{Refusal, Registry};
@@ -9,22 +11,18 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 use quorate_providers::etcd::ManagedCluster;
 use quorate_providers::etcd::topology::exchange::ask_one;
+use quorate_providers::kubeadm::turn::{NodeHost, Rollout};
 
 use super::Request;
+use super::machines::Machine;
 use super::plan::Candidate;
 
-/// Refuses unknown names, and members whose files an earlier run may have left half changed.
+/// Refuses members whose files an earlier run may have left half changed.
 pub(super) fn check_state(
     state: &State,
     registry: &Registry,
     cluster: &ManagedCluster,
-    request: &Request,
 ) -> Result<(), Refusal> {
-    let names: Vec<&str> = cluster.members.iter().map(|member| &*member.name).collect();
-    if let Some(name) = request.members.iter().find(|name| !names.contains(&&***name)) {
-        let why = format!("{} has no member {name}", cluster.name);
-        return Err(refused("Unknown member", &why, format!("Choose from {}.", names.join(", "))));
-    }
     if let Some(error) = state.clusters.iter().find_map(|record| record.unfinished_error()) {
         return Err(error.into());
     }
@@ -37,22 +35,88 @@ pub(super) fn check_state(
     })
 }
 
-/// Checks that each member runs, and that its host may reboot. `hosts` are all hosts in the state.
-pub(super) async fn check_members(
-    look: &dyn Look,
-    hosts: &[Host],
-    members: &[&Candidate<'_>],
+/// Refuses a name that none of the `machines` has.
+pub(super) fn check_names(
+    cluster: &ManagedCluster,
+    machines: &[Machine<'_>],
     request: &Request,
 ) -> Result<(), Refusal> {
-    members.iter().try_for_each(|member| check_running(member))?;
+    let known: BTreeSet<&str> = machines.iter().flat_map(Machine::names).collect();
+    let Some(name) = request.names.iter().find(|name| !known.contains(&***name)) else {
+        return Ok(());
+    };
+    let help = format!("Choose from {}.", Vec::from_iter(known).join(", "));
+    let why = format!("{} has no member {name}", cluster.name);
+    if machines.iter().all(|machine| machine.node.is_none()) {
+        return Err(refused("Unknown member", &why, help));
+    }
+    Err(refused("Unknown member or node", &format!("{why}, and no node has that name"), help))
+}
+
+/// Refuses nodes that are unreachable, have nothing to restart, or may be half changed.
+pub(super) fn check_nodes(
+    state: &State,
+    registry: &Registry,
+    machines: &[&Machine<'_>],
+    request: &Request,
+) -> Result<(), Refusal> {
+    for machine in machines {
+        let Some(NodeHost { name, host, is_control_plane }) = &machine.node else { continue };
+        if machine.member.is_none() && machine.incarnation.is_none() {
+            let why = format!("{name} is on an unreachable host");
+            let help = "If it is rebooting, wait for it. To leave it out, name the others.";
+            return Err(refused("Node is not available", &why, help));
+        }
+        if machine.member.is_none() && !is_control_plane && request.reboot.is_none() {
+            let why = format!("{name} is a worker, with no member and no control plane component");
+            let help = "Reboot it instead, or run `systemctl restart kubelet` there.";
+            return Err(refused("Nothing to restart", &why, help));
+        }
+        for (addr, stored) in
+            state.objects.iter().filter(|(_, stored)| stored.status.is_in_flight())
+        {
+            let changed = stored.value(addr, registry).as_ref().and_then(Host::of_object);
+            if changed.is_some_and(|changed| changed.address() == host.address()) {
+                let why = format!("An apply did not finish {addr}, so {name} might not work again");
+                return Err(refused(
+                    "Unfinished changes",
+                    &why,
+                    help!("Run `{}` first.", Quorate::Apply),
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Refuses to skip a drain only because no API server can be asked. One may well be serving.
+pub(super) fn check_drainable(rollout: &Rollout, node: &NodeHost) -> Result<(), Refusal> {
+    let cluster = &rollout.cluster;
+    if cluster.control_planes().any(|other| !cluster.unusable.contains(&other.name)) {
+        return Ok(());
+    }
+    let why =
+        format!("{} cannot be drained, because no control plane node is reachable", node.name);
+    let help = "Restore SSH access to one of them, or reboot the machine by hand.";
+    Err(refused("Host cannot be rebooted", &why, help))
+}
+
+/// Checks that each member runs, and that its host may reboot. `hosts` are all hosts in the state.
+pub(super) async fn check_machines(
+    look: &dyn Look,
+    hosts: &[Host],
+    machines: &[&Machine<'_>],
+    request: &Request,
+) -> Result<(), Refusal> {
+    machines.iter().filter_map(|machine| machine.member).try_for_each(check_running)?;
     let Some(reboot) = &request.reboot else { return Ok(()) };
     let clients = join_all(hosts.iter().map(|host| look.ask(host, vec![Query::SshClient]))).await;
     let clients: Vec<Reply> = clients.into_iter().flatten().flatten().collect();
-    for member in members {
-        let facts = ask_one(look, &member.known.host, Query::Facts).await;
+    for machine in machines {
+        let facts = ask_one(look, &machine.host, Query::Facts).await;
         let facts = facts.map_err(|error| error.diagnostic())?;
-        let is_local = member.incarnation == reboot.local_boot_id;
-        check_not_needed(member, is_local, is_among(&clients, &facts))?;
+        let is_local = machine.incarnation == reboot.local_boot_id;
+        check_not_needed(machine, is_local, is_among(&clients, &facts))?;
     }
     Ok(())
 }
@@ -69,7 +133,7 @@ fn is_among(clients: &[Reply], facts: &Reply) -> bool {
 
 /// Refuses to reboot a host without which the run cannot continue.
 fn check_not_needed(
-    member: &Candidate<'_>,
+    machine: &Machine<'_>,
     is_local: bool,
     is_bastion: bool,
 ) -> Result<(), Refusal> {
@@ -78,8 +142,8 @@ fn check_not_needed(
         (_, true) => "a bastion: SSH connections to the hosts come from its address",
         _ => return Ok(()),
     };
-    let why = format!("The host of {} is {role}", member.known.name);
-    let help = "Name the other members to reboot only their hosts. Reboot this one from a machine \
+    let why = format!("The host of {} is {role}", machine.name);
+    let help = "Name the others to reboot only their hosts. Reboot this one from a machine \
                 that connects to the hosts without it.";
     Err(refused("Host cannot be rebooted", &why, help))
 }

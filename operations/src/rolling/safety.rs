@@ -25,7 +25,7 @@ pub(super) fn violation(
     let steps: Vec<_> = turns.iter().map(Turn::steps).collect();
     let objects = stored.iter().map(|(addr, value)| {
         let mut object = ScheduledObject::unchanged(addr, value);
-        for (index, turn) in turns.iter().enumerate().filter(|(_, turn)| !turn.is_done) {
+        for (index, turn) in turns.iter().enumerate() {
             if let Some(change) = turn.restarts.get(*addr) {
                 object.apply = Some((Job::Object(index), &steps[index]));
                 object.member_changes = std::slice::from_ref(change);

@@ -1,4 +1,4 @@
-//! Checks that the members of a turn could start again.
+//! Checks that the members and the node of a turn could start again.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
@@ -8,9 +8,11 @@ use quorate_providers::etcd::spec::member;
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::startup::{self, Obstacle, Prevents};
 use quorate_providers::kube::pod::ParsedPod;
+use quorate_providers::kubeadm;
 use quorate_transport::error;
 
 use super::Request;
+use super::planner::stop_of;
 use super::turn::Turn;
 
 /// A member that a turn would stop, and that could not start again.
@@ -26,7 +28,7 @@ pub(super) async fn check(
     turns: &[Turn],
     request: &Request,
 ) -> Result<Vec<Step>, Diagnostic> {
-    let pending = turns.iter().filter(|turn| !turn.is_done);
+    let pending = turns.iter().filter(|turn| !turn.is_done());
     let checks: Vec<_> = pending.map(|turn| check_turn(look, turn, request)).collect();
     let mut test_pods = Vec::new();
     for steps in join_all(checks).await {
@@ -42,10 +44,15 @@ async fn check_turn(
     request: &Request,
 ) -> Result<Vec<Step>, Diagnostic> {
     let found = find_unstartable(look, turn, request).await.map_err(|error| error.diagnostic())?;
-    if let Some(Unstartable { name, obstacles }) = found {
-        let mut refusal = startup::refusal(&name, &turn.host, &obstacles);
+    let mut refusal =
+        found.map(|found| startup::refusal(&found.name, &turn.host, &found.obstacles));
+    if refusal.is_none() && turn.disruption.is_some() {
+        let found = kubeadm::startup::check(look, &turn.host, stop_of(request)).await;
+        refusal = found.map_err(|error| error.diagnostic())?;
+    }
+    if let Some(mut refusal) = refusal {
         let help = refusal.help.get_or_insert_default();
-        *help += format!("\nTo leave out {}, name the other members.", turn.member);
+        *help += format!("\nTo leave out {}, name the others.", turn.name);
         return Err(refusal);
     }
     let mut steps = Vec::new();
@@ -82,7 +89,7 @@ async fn find_unstartable(
         let query = in_one_round_trip(look, &turn.host, |ask| startup::obstacles(&needs, ask));
         let obstacles = query.await?;
         if !obstacles.is_empty() {
-            let name = member::name(object).unwrap_or_else(|_| turn.member.to_string());
+            let name = member::name(object).unwrap_or_else(|_| turn.name.to_string());
             return Ok(Some(Unstartable { name, obstacles }));
         }
     }

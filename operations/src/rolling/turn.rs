@@ -1,10 +1,11 @@
-//! The steps that restart one member, or reboot its host.
+//! The steps that reboot one machine, or restart its member and its control plane components.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Conditions;
+use quorate_engine::provider::machines::Disruption;
 use quorate_engine::provider::{Refusal, WaitStatus};
 use quorate_engine::quorum::MemberChange;
 use quorate_engine::value::{Text, Value};
@@ -33,37 +34,83 @@ const BEFORE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The timeout for a new process. The kubelet delays repeated restarts by up to five minutes.
 const PROCESS_TIMEOUT: Duration = Duration::from_secs(330);
 
-/// One member's part of a rolling restart or reboot.
-#[derive(Debug)]
+/// One machine's part of a rolling restart or reboot. Its steps run in the order of the fields.
+#[derive(Clone, Debug)]
 pub struct Turn {
-    /// The name of the member.
-    pub member: Text,
-    /// The member's host.
+    /// The name of the machine's member, or else of its node.
+    pub name: Text,
+    /// The machine.
     pub host: Host,
-    /// True if an interrupted run has restarted the member, so that it is only verified.
-    pub is_done: bool,
-    /// The members that stop: this one and, in a reboot, those of other clusters on its host.
+    /// What the turn does to the machine's node, if anything.
+    pub disruption: Option<Disruption>,
+    /// The members that stop. In a reboot, they include those of other clusters.
     pub(super) restarts: BTreeMap<InstanceAddr, MemberChange>,
     /// The objects of those members.
     pub(super) objects: Vec<Value>,
+    /// True if the node is cordoned until the end of `release`.
+    pub(super) is_cordoned: bool,
     pub(super) prepare: Vec<Step>,
-    pub(super) method: Method,
-    pub(super) verify: Vec<Step>,
+    pub(super) drain: Option<Step>,
+    pub(super) last_steps: Vec<Step>,
+    /// `None` if an earlier run has done this, or if only components restart.
+    pub(super) method: Option<Method>,
+    pub(super) verify_members: Vec<Step>,
+    pub(super) restart_components: Vec<Step>,
+    /// The steps that wait until the node works, and uncordon it. They also run if the turn fails
+    /// between the drain and the stop.
+    pub(super) release: Vec<Step>,
 }
 
 impl Turn {
+    /// Returns a turn without steps.
+    pub(super) fn new(name: Text, host: Host) -> Turn {
+        Turn {
+            name,
+            host,
+            disruption: None,
+            restarts: BTreeMap::new(),
+            objects: Vec::new(),
+            is_cordoned: false,
+            prepare: Vec::new(),
+            drain: None,
+            last_steps: Vec::new(),
+            method: None,
+            verify_members: Vec::new(),
+            restart_components: Vec::new(),
+            release: Vec::new(),
+        }
+    }
+
+    /// Returns true if an interrupted run has restarted the machine, so that it is only verified.
+    pub fn is_done(&self) -> bool {
+        self.method.is_none() && self.restart_components.is_empty()
+    }
+
+    /// Returns true if the turn stops a member.
+    pub fn stops_member(&self) -> bool {
+        !self.restarts.is_empty()
+    }
+
     /// Returns the steps for approval. `PID` stands for the process ID at the time of the turn.
     pub fn steps(&self) -> Vec<Step> {
-        if self.is_done {
-            return self.verify.clone();
-        }
-        let restart = self.prepare.iter().cloned().chain(self.method.steps(&self.host, "PID"));
-        restart.chain(self.verify.clone()).collect()
+        let mut steps = [&self.prepare[..], self.drain.as_slice(), &self.last_steps].concat();
+        steps.extend(self.method.iter().flat_map(|method| method.steps(&self.host, "PID")));
+        steps.extend(self.after_restart());
+        steps
+    }
+
+    pub(super) fn after_restart(&self) -> Vec<Step> {
+        [&self.verify_members[..], &self.restart_components, &self.release].concat()
     }
 }
 
+/// Reads the boot ID of a host. Returns `None` if it is unreachable.
+pub(super) async fn boot_id(look: &dyn Look, host: &Host) -> Option<Text> {
+    Method::Reboot(Duration::ZERO).incarnation(look, host).await.ok()?
+}
+
 /// How a member is restarted.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Method {
     /// Its host reboots within this time.
     Reboot(Duration),
@@ -141,14 +188,15 @@ fn incarnation(replies: &[Reply]) -> Option<Text> {
     }
 }
 
-/// Evaluates the waits for members, API servers and reboots.
+/// Evaluates the waits for members, nodes and reboots.
 pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
 
 fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
     match (condition[ENDED].as_str(), incarnation(replies)) {
-        (None, _) if kubeadm::restart::is_wait(step) => kubeadm::restart::awaited(step, replies),
-        (None, _) => wait::awaited(step, replies),
+        (None, _) => {
+            kubeadm::turn::status(step, replies).unwrap_or_else(|| wait::awaited(step, replies))
+        }
         (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
         (Some(_), Some(_)) if is_staying_up(replies) => WaitStatus::Failed(
             "the connection was lost while the command was sent, and the host is not shutting down"
