@@ -176,6 +176,8 @@ impl Inner {
             [name, "nodes", ..] => {
                 self.node_objects().into_iter().find(|node| node["metadata"]["name"] == name)
             }
+            ["pods", ..] => Some(self.workload.page_of_pods(parameters)),
+            ["poddisruptionbudgets", ..] => Some(self.workload.page_of_budgets()),
             [name, "leases", ..] => Some(self.lease(name)),
             // Only a pod that passes its probes is read.
             [pod, "pods", ..] => {
@@ -199,7 +201,7 @@ impl Inner {
         json!({ "items": nodes[start..end], "metadata": { "continue": token } })
     }
 
-    fn node_objects(&self) -> Vec<Json> {
+    pub(super) fn node_objects(&self) -> Vec<Json> {
         const SILENT: (&str, &str) = ("Unknown", "Kubelet stopped posting node status.");
         let faults = &self.kubernetes;
         let reporting = if faults.lacks_cni { ("False", NO_NETWORK) } else { ("True", "") };
@@ -212,7 +214,8 @@ impl Inner {
             } else {
                 reporting
             };
-            objects.push(node_object(&node.name, ready, node.has_disk_pressure));
+            let object = node_object(&node.name, ready, node.has_disk_pressure);
+            objects.push(self.workload.complete(object, self.api_servers.contains_key(host)));
         }
         for number in 0..faults.other_nodes {
             let ready = if number < faults.silent_nodes { SILENT } else { reporting };

@@ -16,6 +16,7 @@ mod hand_made;
 mod host;
 mod kubeadm;
 mod kubernetes;
+mod pods;
 mod reboot;
 mod revocation;
 mod start;
@@ -33,6 +34,7 @@ use quorate_providers::etcd_api::{
     self, Call, Header, ListedMember, MemberList, Request, Rpc, Status,
 };
 use quorate_providers::kube::kubelet::DROP_IN_PATH;
+use quorate_providers::kubeadm::drain::NodeChange;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::fake::{Fakes, ServiceSimulator, World};
@@ -54,6 +56,7 @@ pub use self::events::SwappedField;
 pub use self::firewall::{FIREWALL_UNIT, FirewallRules};
 pub use self::kubeadm::ConfigMaps;
 pub use self::kubernetes::Kubernetes;
+pub use self::pods::{RUNTIME_CONFIG, Workload};
 pub use self::transfer::Transfer;
 
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
@@ -93,6 +96,7 @@ struct Inner {
     /// kubeadm's ConfigMaps, once `kubeadm init` has run.
     config_maps: Option<ConfigMaps>,
     kubernetes: Kubernetes,
+    workload: Workload,
     /// Hosts whose members time out on requests.
     overloaded: BTreeSet<String>,
     /// By host, its snapshot transfer, the last PID before it, and whether it affects all PIDs.
@@ -638,6 +642,7 @@ impl ServiceSimulator for Simulation {
         inner.stop(host, world);
         inner.record_deleted_in_use(host, removed);
         inner.record_lockouts();
+        inner.workload.run_runtime(host, world);
     }
 
     fn after_command(&self, host: &str, world: &mut World, argv: &[String]) {
@@ -729,6 +734,9 @@ impl ServiceSimulator for Simulation {
 
     fn change(&self, world: &World, request: &Json) -> Result<(), String> {
         if let Some(call) = request.get("api_server") {
+            if let Ok(change) = NodeChange::deserialize(&call["ChangeNode"]) {
+                return self.inner().change_node(&change);
+            }
             if let Some(config_maps) = &mut self.inner().config_maps
                 && let external @ Json::Object(_) = &call["SetEtcd"]
             {

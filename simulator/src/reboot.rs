@@ -9,7 +9,10 @@ const SHUTDOWN_QUERIES: u32 = 8;
 
 impl Inner {
     pub(super) fn run_command(&mut self, host: &str, world: &mut World, argv: &[String]) {
-        match &argv.iter().map(String::as_str).collect::<Vec<_>>()[..] {
+        let argv: Vec<&str> = argv.iter().map(String::as_str).collect();
+        // A test that has pods names its hosts after their nodes.
+        self.workload.run_command(host, &argv);
+        match &argv[..] {
             ["systemctl", "reboot"] => {
                 world.reboots += 1;
                 self.shutting_down.entry(host.to_owned()).or_insert(SHUTDOWN_QUERIES);

@@ -47,6 +47,7 @@ mod restore;
 mod revocation;
 mod rollback;
 mod rolling;
+mod rolling_kubernetes;
 mod s3_server;
 mod safeguards;
 mod safety;

@@ -24,6 +24,7 @@ mod latency;
 mod layouts;
 mod lifecycle;
 mod listeners;
+mod machines;
 mod member_plans;
 mod members;
 mod missing_hosts;
@@ -269,6 +270,7 @@ struct Planned {
     changes: Vec<String>,
     /// The membership changes, in order.
     moves: Vec<String>,
+    disruptions: Vec<quorate_engine::provider::machines::Disruption>,
     steps: Vec<String>,
     notes: Vec<String>,
     /// The turns during which the Kubernetes API is unavailable.
@@ -298,6 +300,7 @@ impl Planned {
         Planned {
             changes: changes.collect(),
             moves: moves.collect(),
+            disruptions: planning.plan.disruptions.clone(),
             steps: steps.map(|step| step.op.to_string()).collect(),
             notes: notes.collect(),
             api_downtime: without_api.map(|turn| turn.description()).collect(),

@@ -33,10 +33,10 @@ impl Run {
             _ => return Ok(()),
         };
         if rng.below(4) == 0 {
-            request.members.insert(self.desired.pick(rng).into());
+            request.names.insert(self.desired.pick(rng).into());
         }
         let (faults, (bound, killed)) = (self.maybe_inject_fault(rng), time_limit(rng));
-        self.log(format!("{} {:?}{faults}{killed}", request.command(), request.members));
+        self.log(format!("{} {:?}{faults}{killed}", request.command(), request.names));
         if rng.below(3) == 0 {
             let host = rng.below(HOSTS);
             self.log(format!("  h{host} will not boot"));
@@ -82,7 +82,7 @@ impl Run {
         self.simulation.write();
         self.wait();
         let (before, running) = (self.before(), self.simulation.running());
-        let turns = plan.iter().flat_map(|(plan, _)| &plan.turns).filter(|turn| !turn.is_done);
+        let turns = plan.iter().flat_map(|(plan, _)| &plan.turns).filter(|turn| !turn.is_done());
         let planned: Vec<String> = turns.map(|turn| turn.host.to_string()).collect();
         let words = plan.as_ref().map(|(_, request)| cli_args(request)).ok();
         let ended = timeout(time_limit, async { self.execute(plan?.0).await }).await;
@@ -120,7 +120,7 @@ impl Run {
         self.check_invariants(&before, &<_>::default(), status).map(|()| result)
     }
 
-    async fn execute(&self, plan: Plan) -> Result<(), Failure> {
+    async fn execute(&self, mut plan: Plan) -> Result<(), Failure> {
         let (world, state) =
             (&Slow(self.bench.hosts.clone(), self.bench.latency), &mut self.bench.lock());
         let (now, stop) = (self.bench.env.now, watch::channel(Stop::Run).1);
@@ -159,5 +159,5 @@ impl Run {
 /// Returns the arguments for the lab, whose hosts cannot download upgrades.
 fn cli_args(request: &Request) -> Vec<String> {
     let words = [request.command(), "-auto-approve"].into_iter();
-    words.chain(request.members.iter().map(|name| &**name)).map(str::to_owned).collect()
+    words.chain(request.names.iter().map(|name| &**name)).map(str::to_owned).collect()
 }

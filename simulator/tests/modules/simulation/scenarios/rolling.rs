@@ -35,7 +35,7 @@ async fn expect(
 /// Limits a request to the member on a host.
 fn only(run: &Run, host: usize, request: Request) -> Request {
     let members = run.desired.members.iter().filter(|(_, (at, _))| *at == host);
-    Request { members: members.map(|(name, _)| name.as_str().into()).collect(), ..request }
+    Request { names: members.map(|(name, _)| name.as_str().into()).collect(), ..request }
 }
 
 #[tokio::test(start_paused = true)]
@@ -50,7 +50,7 @@ async fn restart_goes_through_the_selected_members_with_the_leader_last() {
             let started = run.simulation.started();
             expect(run, only(run, 1, Request::default()), ApplyStatus::Complete, "").await?;
             assert_eq!(run.simulation.started(), started + 1);
-            let unknown = Request { members: ["x".into()].into(), reboot: None };
+            let unknown = Request { names: ["x".into()].into(), reboot: None };
             expect(run, unknown, ApplyStatus::Refused, "has no member x").await
         })
     })

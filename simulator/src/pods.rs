@@ -1,0 +1,175 @@
+//! Simulates what a rollout does to pods: cordons, evictions, a disruption budget and containerd.
+//!
+//! containerd exits if it starts with the word `broken` in its configuration, and runs without its
+//! CRI plugin with `no-cri`.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::world::{Requirement, StartRequirement};
+use quorate_providers::kubeadm::drain::NodeChange;
+use quorate_transport::fake::World;
+use serde_json::{Value as Json, json};
+
+use super::{Inner, Simulation};
+
+/// The configuration of containerd.
+pub const RUNTIME_CONFIG: &str = "/etc/containerd/config.toml";
+const RUNTIME: &str = "containerd.service";
+
+/// The pods of the simulated cluster, in the namespace `default`.
+#[derive(Clone, Default)]
+pub struct Workload {
+    /// True if the disruption budget `web`, which covers the pods of ReplicaSets, allows nothing.
+    pub is_budget_exhausted: bool,
+    /// The pods that have stopped with their node, although they could have been evicted.
+    pub stopped_undrained: Vec<String>,
+    pods: Vec<Json>,
+    /// The Node objects that a client has updated, by name.
+    updated_nodes: BTreeMap<String, Json>,
+    /// By host, the number of starts of containerd that have been simulated.
+    runtime_starts: BTreeMap<String, u32>,
+}
+
+impl Simulation {
+    /// Reads or changes the pods.
+    pub fn workload<T>(&self, access: impl FnOnce(&mut Workload) -> T) -> T {
+        access(&mut self.inner().workload)
+    }
+}
+
+impl Workload {
+    /// Adds a pod with this kind of controller. A bare pod has an `emptyDir`.
+    pub fn add_pod(&mut self, name: &str, node: &str, controller: Option<&str>) {
+        let mut pod = json!({
+            "metadata": { "namespace": "default", "name": name, "uid": name },
+            "spec": { "nodeName": node },
+            "status": { "phase": "Running" },
+        });
+        if let Some(kind) = controller {
+            pod["metadata"]["labels"] = json!({ "owner": kind });
+            pod["metadata"]["ownerReferences"] = json!([{ "kind": kind, "controller": true }]);
+        } else {
+            pod["spec"]["volumes"] = json!([{ "emptyDir": {} }]);
+        }
+        self.pods.push(pod);
+    }
+
+    /// Returns the pods of a node.
+    pub fn pods_on(&self, node: &str) -> Vec<Json> {
+        self.pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).cloned().collect()
+    }
+
+    /// Cordons a node, as `kubectl cordon` does.
+    pub fn cordon(&mut self, node: &str) {
+        self.updated_nodes.entry(node.to_owned()).or_default()["spec"]["unschedulable"] =
+            true.into();
+    }
+
+    /// Returns the names of the nodes that are cordoned.
+    pub fn cordoned(&self) -> Vec<String> {
+        let nodes = self.updated_nodes.iter();
+        let cordoned = nodes.filter(|(_, node)| node["spec"]["unschedulable"] == true);
+        cordoned.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Adds kubeadm's taint and the updates of clients to what a kubelet reports.
+    pub(super) fn complete(&self, mut node: Json, is_control_plane: bool) -> Json {
+        let name = node["metadata"]["name"].as_str().unwrap_or_default();
+        if let Some(updated) = self.updated_nodes.get(name) {
+            node["spec"] = updated["spec"].clone();
+            node["metadata"]["annotations"] = updated["metadata"]["annotations"].clone();
+        }
+        if is_control_plane {
+            let key = "node-role.kubernetes.io/control-plane";
+            node["spec"]["taints"] = json!([{ "key": key, "effect": "NoSchedule" }]);
+        }
+        node
+    }
+
+    pub(super) fn page_of_pods(&self, parameters: &str) -> Json {
+        let (_, node) = parameters.split_once("spec.nodeName%3D").unwrap_or_default();
+        json!({ "items": self.pods_on(node) })
+    }
+
+    pub(super) fn page_of_budgets(&self) -> Json {
+        json!({ "items": [{
+            "metadata": { "namespace": "default", "name": "web" },
+            "spec": { "selector": { "matchLabels": { "owner": "ReplicaSet" } } },
+            "status": { "disruptionsAllowed": u8::from(!self.is_budget_exhausted) },
+        }] })
+    }
+
+    /// Follows a command on the machine of a node.
+    pub(super) fn run_command(&mut self, node: &str, argv: &[&str]) {
+        match argv {
+            ["systemctl", "reboot"] => self.record_stop(node),
+            ["sh", "-c", _, "stop-pods"] => {
+                self.record_stop(node);
+                self.pods.retain(|pod| pod["spec"]["nodeName"] != node);
+            }
+            ["kubectl", .., "delete", object, _] => {
+                self.updated_nodes.remove(object.trim_start_matches("node/"));
+            }
+            _ => {}
+        }
+    }
+
+    fn record_stop(&mut self, node: &str) {
+        for pod in self.pods_on(node) {
+            if pod["metadata"]["labels"]["owner"] != "DaemonSet" {
+                self.stopped_undrained.extend(pod["metadata"]["name"].as_str().map(str::to_owned));
+            }
+        }
+    }
+
+    /// Lets containerd read its configuration, if it has just started.
+    pub(super) fn run_runtime(&mut self, host: &str, world: &mut World) {
+        let Some(&starts) = world.starts.get(RUNTIME) else { return };
+        let Some(config) = world.text(RUNTIME_CONFIG).map(str::to_owned) else { return };
+        if self.runtime_starts.insert(host.to_owned(), starts) == Some(starts) {
+            return;
+        }
+        if config.contains("broken")
+            && let Some(Some(unit)) = world.units.get_mut(RUNTIME)
+        {
+            unit.active = "failed".to_owned();
+        }
+        let serves = Requirement::Start(StartRequirement::RuntimeRuns);
+        world.unmet.remove(&serves);
+        if config.contains("no-cri") {
+            world.unmet.insert(serves, "containerd's CRI plugin is disabled or has failed");
+        }
+    }
+
+    fn evict(&mut self, uid: &str, destination: &Json) {
+        let Some(index) = self.pods.iter().position(|pod| pod["metadata"]["uid"] == uid) else {
+            return;
+        };
+        if self.pods[index]["metadata"]["labels"]["owner"] != "ReplicaSet" {
+            self.pods.remove(index);
+        } else if !self.is_budget_exhausted {
+            self.pods[index]["spec"]["nodeName"] = destination.clone();
+        }
+    }
+}
+
+impl Inner {
+    /// Updates a Node object as the real client does, and evicts the pods that it would.
+    pub(super) fn change_node(&mut self, change: &NodeChange) -> Result<(), String> {
+        if !self.api_servers.keys().any(|host| self.is_served(host)) {
+            return Err("the API server is unreachable".to_owned());
+        }
+        let name = change.node();
+        let (mut own, others): (Vec<Json>, Vec<Json>) =
+            self.node_objects().into_iter().partition(|node| node["metadata"]["name"] == name);
+        let Some(mut node) = own.pop() else { return Ok(()) };
+        let takes_pods =
+            |node: &Json| node["spec"]["unschedulable"] != true && node["spec"]["taints"].is_null();
+        let destination = others.into_iter().find(takes_pods).unwrap_or_default();
+        for pod in change.edit(&mut node, &self.workload.pods_on(name)) {
+            self.workload.evict(&pod.uid, &destination["metadata"]["name"]);
+        }
+        self.workload.updated_nodes.insert(name.to_owned(), node);
+        Ok(())
+    }
+}

@@ -1,0 +1,146 @@
+//! Kills each procedure at every step, and runs it again.
+
+use std::time::Duration;
+
+use quorate_transport::fake::{HostFault, ServiceSimulator as _};
+use tokio::time::sleep;
+
+use super::{Cluster, MACHINES, NONE, assert_fails, reboot, restart, with_runtime, without};
+
+/// A moment in a run: some time after the hosts have run a number of steps.
+#[derive(Clone, Copy, Debug)]
+struct Kill {
+    steps: usize,
+    delay: Duration,
+}
+
+impl Cluster {
+    pub(super) async fn until(&self, is_reached: impl Fn() -> bool) {
+        while !is_reached() {
+            sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    fn steps(&self) -> usize {
+        self.on_all(|world| world.done.len()).iter().sum()
+    }
+
+    /// Returns the number of steps at which the run was killed, or `None` if it has ended first.
+    async fn kill(&self, kill: Kill, run: impl Future) -> Option<usize> {
+        let is_due = async {
+            self.until(|| self.steps() >= kill.steps).await;
+            let steps = self.steps();
+            sleep(kill.delay).await;
+            steps
+        };
+        let steps = tokio::select! {
+            biased;
+            steps = is_due => steps,
+            _ = run => return None,
+        };
+        // What was sent to a host still runs, and a host that is shutting down boots again.
+        sleep(Duration::from_millis(1)).await;
+        while self.simulation.is_shutting_down() {
+            self.settle();
+        }
+        Some(steps)
+    }
+
+    fn settle(&self) {
+        for name in MACHINES {
+            self.simulation.before_query(name, &mut self.host(name).world());
+        }
+    }
+}
+
+/// Kills `run` before the result of each round trip arrives, and in the wait that follows it.
+async fn at_every_step<T>(run: impl AsyncFn(&Cluster) -> T, resume: impl AsyncFn(&Cluster)) {
+    for delay in [Duration::ZERO, Duration::from_secs(2)] {
+        let mut kill = Kill { steps: 1, delay };
+        loop {
+            let cluster = Cluster::running().await;
+            let Some(steps) = cluster.kill(kill, run(&cluster)).await else { break };
+            println!("{kill:?}");
+            resume(&cluster).await;
+            cluster.assert_undisturbed();
+            kill.steps = steps + 1;
+        }
+        assert!(kill.steps > 3, "too few runs were killed");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_covers_each_machine_once() {
+    let run = async |cluster: &Cluster| cluster.roll(reboot(&[])).await.unwrap();
+    at_every_step(run, async |cluster: &Cluster| {
+        run(cluster).await;
+        assert_eq!(cluster.reboots(), [1; 5]);
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn restart_of_components_is_resumed() {
+    let run = async |cluster: &Cluster| cluster.roll(restart(&["cp0"])).await.unwrap();
+    at_every_step(run, async |cluster: &Cluster| {
+        run(cluster).await;
+        assert!(!cluster.host("cp0").world().files.keys().any(|path| path.ends_with(".next")));
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn runtime_change_is_resumed() {
+    let run = async |cluster: &Cluster| cluster.apply(&with_runtime("new")).await.unwrap();
+    at_every_step(run, async |cluster: &Cluster| {
+        run(cluster).await;
+        cluster.assert_runtimes_have("new");
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn bad_runtime_change_is_still_rolled_back_and_reaches_no_other_host() {
+    let run = async |cluster: &Cluster| cluster.apply(&with_runtime("no-cri")).await;
+    let resume = async |cluster: &Cluster| {
+        assert_fails(run(cluster).await, &["was rolled back"]);
+        cluster.assert_runtimes_have("old");
+        assert_eq!(cluster.steps(), cluster.host("cp0").world().done.len());
+    };
+    at_every_step(run, resume).await;
+    // A lost connection also ends a run in the middle of a round trip.
+    for step in 0.. {
+        let cluster = Cluster::running().await;
+        cluster.host("cp0").fault(step, HostFault::Drop);
+        run(&cluster).await.unwrap_err();
+        if cluster.host("cp0").world().fault.is_some() {
+            break;
+        }
+        resume(&cluster).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn removal_is_resumed() {
+    let hcl = without(&["cp1", "worker0"]);
+    let run = async |cluster: &Cluster| cluster.apply(&hcl).await.unwrap();
+    at_every_step(run, async |cluster: &Cluster| {
+        run(cluster).await;
+        assert!(cluster.simulation.workload(|workload| workload.pods_on("worker0")).is_empty());
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_stays_after_all_is_uncordoned() {
+    for node in ["cp1", "worker0"] {
+        let cluster = Cluster::running().await;
+        cluster
+            .kill(Kill { steps: 1, delay: Duration::ZERO }, cluster.apply(&without(&[node])))
+            .await;
+        assert_eq!(cluster.cordoned(), [node]);
+        cluster.apply(&without(&[])).await.unwrap();
+        cluster.assert_undisturbed();
+        assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);
+    }
+}

@@ -1,0 +1,84 @@
+//! Nodes that leave the configuration.
+
+use quorate_engine::scope::PlanOptions;
+use quorate_simulator::API_SERVER;
+use quorate_transport::fake::HostFault;
+
+use super::{Cluster, assert_fails, descriptions, without};
+use crate::text;
+
+#[tokio::test(start_paused = true)]
+async fn removal_names_the_budget_and_the_losses_and_leaves_no_pod() {
+    let cluster = Cluster::running().await;
+    cluster.simulation.workload(|workload| {
+        workload.is_budget_exhausted = true;
+        workload.add_pod("scratch", "worker0", None);
+    });
+    let hcl = without(&["worker0"]);
+    let blocker = "the disruption budget default/web allows no eviction of default/web-0";
+    let pending = cluster.bench.make_plan(&hcl, &PlanOptions::default()).await.unwrap();
+    let planned = cluster.bench.load_plan(&cluster.bench.save_plan(pending)).unwrap().planned;
+    assert_eq!(descriptions(&planned.disruptions), ["worker0 is drained (2 pods) and leaves"]);
+    let lost = [
+        "worker0: the emptyDir data of default/scratch",
+        "worker0: bare pods, which no controller recreates: default/scratch",
+    ];
+    assert_eq!(planned.disruptions[0].lost, lost);
+    assert!(text(&planned.diagnostics).contains(blocker));
+
+    assert_fails(cluster.apply(&hcl).await, &[blocker]);
+    cluster.assert_undisturbed();
+    // Its runtime and its kernel settings leave the configuration too, but it still needs them.
+    assert_eq!(cluster.host("worker0").world().done, []);
+
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = false);
+    cluster.apply(&hcl).await.unwrap();
+    assert!(cluster.simulation.workload(|workload| workload.pods_on("worker0")).is_empty());
+    cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_node_and_last_worker_are_not_drained() {
+    let cluster = Cluster::running().await;
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
+    cluster.host("worker0").fault(0, HostFault::Unreachable);
+    let planned = cluster.bench.apply(&without(&["worker0", "worker1"])).await;
+    let mut order = descriptions(&planned.disruptions);
+    order.sort();
+    let expected = [
+        "worker0 leaves without a drain: the node is lost",
+        "worker1 leaves without a drain: no other node is schedulable",
+    ];
+    assert_eq!(order, expected);
+    assert!(planned.steps.iter().any(|step| step.contains("delete node/worker0")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_worker_is_drained_after_its_successor_has_joined() {
+    let cluster = Cluster::create(&without(&["worker1"])).await;
+    cluster.simulation.workload(|workload| workload.add_pod("web", "worker0", Some("ReplicaSet")));
+    cluster.apply(&without(&["worker0"])).await.unwrap();
+    assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("worker1")).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_leaves_a_cluster_without_an_api_server() {
+    let cluster = Cluster::running().await;
+    for name in ["cp0", "cp1"] {
+        cluster.host(name).world().files.remove(API_SERVER);
+    }
+    let planned = cluster.bench.plan(&without(&["worker0"])).await;
+    let expected = "worker0 leaves without a drain: no API server is ready";
+    assert_eq!(descriptions(&planned.disruptions).last().unwrap(), expected);
+    assert!(text(&planned.diagnostics).contains("kubectl delete node worker0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_the_last_ready_api_server_is_not_removed() {
+    let cluster = Cluster::running().await;
+    let unready = ("cp1", "Readiness", quorate_engine::world::Reply::Absent);
+    cluster.simulation.kubernetes(|faults| faults.replies.push(unready));
+    assert_fails(cluster.apply(&without(&["cp0"])).await, &["the only API server that is ready"]);
+    assert!(cluster.simulation.api_servers()["cp0"]);
+    cluster.assert_undisturbed();
+}

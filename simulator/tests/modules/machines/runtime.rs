@@ -1,0 +1,62 @@
+//! Changes of the container runtime, and of the kubelet of a member.
+
+use quorate_engine::scope::Goal;
+use quorate_transport::fake::HostFault;
+
+use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails, descriptions, with_runtime};
+use crate::members::{ALL, hcl, running};
+
+#[tokio::test(start_paused = true)]
+async fn typo_is_rolled_back_on_the_first_host_and_reaches_no_other() {
+    for (content, cause) in [("broken", "the unit failed"), ("no-cri", "CRI plugin")] {
+        let cluster = Cluster::running().await;
+        assert_fails(cluster.apply(&with_runtime(content)).await, &[cause, "was rolled back"]);
+        let is_changed = cluster.on_all(|world| !world.done.is_empty());
+        assert_eq!(is_changed, [false, true, false, false, false]);
+        cluster.assert_runtimes_have("old");
+        cluster.assert_undisturbed();
+        assert_eq!(cluster.bench.plan(&with_runtime("old")).await.steps, NONE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_that_moves_is_rolled_back_at_both_paths() {
+    let cluster = Cluster::running().await;
+    let moved = with_runtime("new").replace("config.toml", "other.toml");
+    let planned = cluster.bench.plan(&moved).await.steps;
+    let of_files = planned.iter().take_while(|step| !step.contains("daemon-reload")).count();
+    cluster.host("cp0").fault(of_files / 4, HostFault::Fail);
+    assert_fails(cluster.apply(&moved).await, &["was rolled back"]);
+    cluster.assert_runtimes_have("old");
+    assert_eq!(
+        cluster.on_all(|world| world.files.contains_key("/etc/containerd/other.toml")),
+        [false; 5]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn setting_reaches_the_broken_node_first_and_drains_none() {
+    let cluster = Cluster::running().await;
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
+    cluster.host("worker1").unit(CONTAINERD, "failed", "enabled", &[]);
+    let planned = cluster.bench.apply(&with_runtime("new")).await;
+    let expected = [4, 1, 2, 3].map(|index| format!("{} restarts containerd", MACHINES[index]));
+    assert_eq!(descriptions(&planned.disruptions), expected);
+    cluster.assert_runtimes_have("new");
+    cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_change_of_a_members_kubelet_is_rolled_back() {
+    let (bench, hosts, _) = running(3).await;
+    let files = || Vec::from_iter(hosts.iter().map(|host| host.world().files.clone()));
+    let before = files();
+    for host in &hosts {
+        host.world().missing_images.insert("registry.k8s.io/etcd:3.6.4-0".to_owned());
+    }
+    let changed = hcl(&ALL[..3], "tolerate_swap = true");
+    let (_, outcome) = bench.try_run(&changed, Goal::Converge, true).await;
+    let outcome = format!("{outcome:?}");
+    assert!(outcome.contains("was rolled back"), "{outcome}");
+    assert!(files() == before);
+}
