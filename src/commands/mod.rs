@@ -122,7 +122,7 @@ pub enum Command {
     /// Defragment etcd; if the NOSPACE alarm is active, also compact and clear the alarm.
     #[command(after_help = "Example:\n  quorate defrag")]
     Defrag(defrag::DefragArgs),
-    /// Restart the members one at a time, the leader last.
+    /// Restart the members one at a time, or named members and control plane nodes.
     #[command(after_help = "Example:\n  quorate restart infra0 infra1")]
     Restart(restart::RestartArgs),
     /// Reboot members and nodes one at a time, for example to patch them.

@@ -149,7 +149,7 @@ fn removal_respects_the_budget_and_leaves_no_pod(cluster: &ServingCluster) {
     );
 
     judge::keeps_serving(|| {
-        cluster.workspace.run_until(&remove, Some(blocker), |pid| signal("INT", pid));
+        cluster.workspace.run_until(&remove, Some(blocker), |pid| signal("-INT", pid));
         assert!(!cluster.kubectl("get node worker1").contains("SchedulingDisabled"));
         kill_at(cluster, &remove, blocker);
         assert!(cluster.kubectl("get node worker1").contains("SchedulingDisabled"));

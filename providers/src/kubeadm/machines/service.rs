@@ -85,7 +85,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let changes_files = planned.steps.iter().any(changes_file);
-        let replaces_working_files = changes_files && dropin::is_intact(before);
+        let replaces_working_files = changes_files && dropin::can_return_to(before, &planned.after);
         if !replaces_working_files && !kubelet.is_unfinished {
             return;
         }

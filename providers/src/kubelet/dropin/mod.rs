@@ -222,16 +222,20 @@ pub(crate) fn leaves_systemd_driver(before: Option<&Value>, after: Option<&Value
         && after.and_then(driver_in_file).as_deref() == Some("cgroupfs")
 }
 
-/// Returns true if a refreshed drop-in has both its files, and its kubelet runs.
-pub(crate) fn is_intact(object: &Value) -> bool {
-let has_file = |name| attrs::text(object, name).is_some();
-attrs::text(object, Names::<Inputs>::unit) == Some(RUNNING) && has_file(Names::<Inputs>::drop_in) && has_file(Names::<Inputs>::config)
+/// Returns true if the kubelet would work again with the files of a refreshed drop-in.
+pub(crate) fn can_return_to(before: &Value, after: &Value) -> bool {
+    // The driver follows that of the runtime, which has changed already.
+    if driver_in_file(before) != driver_in_file(after) {
+        return false;
+    }
+    let has_drop_in = attrs::text(before, Names::<Inputs>::drop_in).is_some();
+    has_drop_in && attrs::text(before, Names::<Inputs>::unit) == Some(RUNNING)
 }
 
 /// Returns the paths of the files of a drop-in.
 pub(crate) fn paths(object: &Value) -> impl Iterator<Item = &str> {
-let names = [Names::<Inputs>::drop_in_path, Names::<Inputs>::config_path];
-names.into_iter().filter_map(|name| attrs::text(object, name))
+    let names = [Names::<Inputs>::drop_in_path, Names::<Inputs>::config_path];
+    names.into_iter().filter_map(|name| attrs::text(object, name))
 }
 
 /// The planned object and its files.

@@ -54,7 +54,7 @@ async fn failed_change_of_a_members_kubelet_is_rolled_back() {
     for host in &hosts {
         host.world().missing_images.insert("registry.k8s.io/etcd:3.6.4-0".to_owned());
     }
-    let changed = hcl(&ALL[..3], "tolerate_swap = true");
+    let changed = hcl(&ALL[..3], "tolerate_cgroup_v1 = true");
     let (_, outcome) = bench.try_run(&changed, Goal::Converge, true).await;
     let outcome = format!("{outcome:?}");
     assert!(outcome.contains("was rolled back"), "{outcome}");
