@@ -8,7 +8,9 @@ use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
 use crate::host;
-use crate::kubeadm::{KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, RollingMachines};
+use crate::kubeadm::{
+    KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, RollingMachines,
+};
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 
@@ -37,7 +39,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
         .machines(Arc::new(RollingMachines))
-.verifier(verify, safeguards);
+        .verifier(verify, safeguards);
     registry
 }
 

@@ -44,7 +44,7 @@ fn summary_names_the_clients_that_the_last_step_locks_out() {
         succeeds(&workspace, &format!("quorate cert issue {name}"));
     }
     assert!(!apply(&workspace, STEP_1).contains("Locked out"));
-    assert!(!apply(&workspace, STEP_2).contains("Locked out"));
+    assert!(apply(&workspace, STEP_2).contains("Access      No change"));
     succeeds(&workspace, "quorate cert issue moved -out=moved2");
     let retired = serial(&workspace, "retired/tls.crt");
     configure(&workspace, &format!("{STEP_3}\nrevoked_serials = [{retired:?}]"));

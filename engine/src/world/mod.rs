@@ -660,7 +660,7 @@ pub enum Op {
     },
     /// Has the kubelet run `etcd --version` as a static pod, and removes that pod again. The pod
     /// mounts nothing and opens no port. An image of kube-proxy or kube-scheduler runs that
-/// program instead.
+    /// program instead.
     TestPod {
         /// The absolute path of the temporary manifest.
         manifest: String,

@@ -24,6 +24,14 @@ impl<'p> Members<'p> {
         self.0.iter().any(|member| text(member, attribute) == Some(value))
     }
 
+    fn trust_both(&self, old_ca: &str, new_ca: &str) -> bool {
+        let names = ["ca_certificate_pem", "peer_ca_certificate_pem"];
+        let bundles = self.0.iter().flat_map(|member| names.map(|name| text(member, name)));
+        bundles
+            .flatten()
+            .any(|bundle| bundle.contains(old_ca.trim()) && bundle.contains(new_ca.trim()))
+    }
+
     /// Returns true if an input of a snapshot job only repeats a setting of a member.
     pub fn explain(&self, input: &Setting) -> bool {
         let name = input.attribute.as_str();
@@ -34,6 +42,8 @@ impl<'p> Members<'p> {
             "cert_file" | "key_file" => {
                 self.have(name, value) || self.have(&format!("peer_{name}"), value)
             }
+            // The job takes etcdctl from its `image` instead.
+            "binaries_dir" if input.new.is_none() => true,
             "binaries_dir" => self.have("binary", &format!("{value}/etcd")),
             _ => false,
         }
@@ -61,8 +71,14 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         (_, "ca_certificate_pem" | "peer_ca_certificate_pem" | "etcd_ca_certificate_pem") => true,
         ("pki_certificate", _) if comparison.is_new() => true,
         ("pki_ca", "certificate_pem") => setting.new.as_ref().is_some_and(Value::is_unknown),
-        // A built-in module changes the issuer only as a step of a CA rotation.
-        (_, "ca") => comparison.is_generated || !["", "certificate_pem"].contains(&&*setting.key),
+        // A step of a CA rotation has its line. A certificate from an unrelated CA is a new access.
+        (_, "ca") if setting.key == "certificate_pem" => {
+            match setting.old_text().zip(setting.new_text()) {
+                Some((old, new)) => members.trust_both(old, new),
+                None => comparison.is_generated,
+            }
+        }
+        (_, "ca") => comparison.is_generated || !setting.key.is_empty(),
         // These are digests of other settings.
         ("systemd_service", "restart_on") => true,
         ("host_file", "sha256") if has_content => true,
