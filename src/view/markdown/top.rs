@@ -19,7 +19,7 @@ pub fn render(clusters: &[Cluster<'_>]) -> String {
         columns.push("Data loss");
     }
     let keyed = clusters.iter().map(|cluster| {
-        let access: Vec<String> = cluster.summary.access().iter().map(access_line).collect();
+        let access = access_lines(cluster.summary.access());
         // Otherwise a cluster that stays available would share the downtime cell of others.
         let stays_available = cluster.overview.downtime.is_empty();
         ((changes(cluster), access, stays_available), cluster)
@@ -95,19 +95,29 @@ fn changes_cell(changes: &[String]) -> String {
         let start: String = change.chars().take(CHANGE_LENGTH).collect();
         lines.push(if start == *change { start } else { format!("{start}…") });
     }
+    // Without bullets, a line that wraps looks like two changes.
+    if lines.len() > 1 {
+        lines.iter_mut().for_each(|line| line.insert_str(0, "• "));
+    }
     if changes.len() > lines.len() {
         lines.push(format!("… and {} more, in the details", changes.len() - lines.len()));
     }
     cell(&lines)
 }
 
-fn access_line(access: &Access) -> String {
-    let effect = match access.effect {
-        Effect::Grant => "New",
-        Effect::Change => "Changed",
-        Effect::Revoke => "Removed",
-    };
-    format!("**{effect}:** {}", escape(&access.description))
+/// Lists the entries under a heading for each effect.
+fn access_lines(entries: &[Access]) -> Vec<String> {
+    let mut lines = Vec::new();
+    for (effect, entries) in grouped(entries.iter().map(|entry| (entry.effect, entry))) {
+        let heading = match effect {
+            Effect::Grant => "**New:**",
+            Effect::Change => "**Changed:**",
+            Effect::Revoke => "**Removed:**",
+        };
+        lines.push(heading.to_owned());
+        lines.extend(entries.iter().map(|entry| format!("• {}", escape(&entry.description))));
+    }
+    lines
 }
 
 fn cell_or(none: &str, escaped_lines: &[String]) -> String {
