@@ -158,9 +158,12 @@ impl Inner {
         let Some((name, port)) = probed else { return Reply::Absent };
         let manifest = manifest(world, name);
         let has_moved = flag_in(manifest, "secure-port").is_some_and(|set| set.parse() != Ok(port));
+        // The mode `AlwaysAllow` turns anonymous requests off.
+        let flags = ["--anonymous-auth=false", "--authorization-mode=AlwaysAllow"];
+        let rejects_anonymous = flags.iter().any(|flag| manifest.contains(flag));
         let status = match name {
             _ if has_moved || crashes(manifest, world) => return Reply::Absent,
-            API_SERVER if manifest.contains("--anonymous-auth=false") => 401,
+            API_SERVER if rejects_anonymous => 401,
             API_SERVER if !self.is_served(host) => 500,
             _ if manifest.contains("--authorization-always-allow-paths=/metrics") => 403,
             _ => 200,

@@ -130,8 +130,12 @@ fn stopped_kubelet(cluster: &ServingCluster) {
 fn rejected_probes(cluster: &ServingCluster) {
     let second = lab::on("h5", "pidof kube-apiserver");
     cluster.set("api_server_args", r#"{ anonymous-auth = "false" }"#);
+    let refused = cluster.workspace.run(&APPLY);
+    // This mode turns anonymous requests off too, which only the gate notices.
+    cluster.set("api_server_args", r#"{ authorization-mode = "AlwaysAllow" }"#);
     let run = cluster.workspace.run(&APPLY);
     cluster.set("api_server_args", "{}");
+    assert!(text(&refused.expect_exit(1)).contains("the kubelet kills it"));
     let error = text(&run.expect_exit(3));
     assert!(error.contains("gets status 401") && error.contains("was rolled back"), "{error}");
     assert_eq!(lab::on("h5", "pidof kube-apiserver"), second);

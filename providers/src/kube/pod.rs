@@ -46,6 +46,11 @@ pub fn flag_in<'m>(manifest: &'m str, name: &str) -> Option<&'m str> {
     rest.split(['"', '\'']).next()?.split_whitespace().next()
 }
 
+/// Returns true for the values that turn a flag off. (Go's `strconv.ParseBool`)
+pub(crate) fn is_false(value: &str) -> bool {
+    matches!(value, "0" | "f" | "F" | "false" | "False" | "FALSE")
+}
+
 /// Parses command-line arguments into flags by name. The last of a repeated flag wins.
 pub fn flags_in<'w>(words: impl IntoIterator<Item = &'w str>) -> BTreeMap<String, String> {
     let mut words = words.into_iter().peekable();

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
 
 use super::component::Component;
+use super::health::Cause;
 use super::node;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
@@ -21,6 +22,7 @@ use crate::kube::duration::parse_duration;
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
+use crate::kube::pod::is_false;
 use crate::kube::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::without_nulls;
@@ -124,6 +126,17 @@ impl Declared {
             && let Some(why) = objection_to_path(&path)
         {
             let detail = format!("The encryption configuration cannot be {path}: {why}.");
+            return Err(attrs::invalid(cluster_configuration, detail));
+        }
+        // A gate would notice it too, but a new node has none, and turning encryption on in the
+        // same change rules out the rollback.
+        let fields = declared.cluster_fields();
+        if fields.get("apiServer.extraArgs.anonymous-auth").is_some_and(|value| is_false(value)) {
+            let detail = format!(
+                "With `anonymous-auth=false`, the API server answers its probes with status 401, \
+                 and the kubelet kills it after four minutes. {}",
+                Cause::ProbeRejected.advice()
+            );
             return Err(attrs::invalid(cluster_configuration, detail));
         }
         // Whether a file is mounted cannot be told yet.

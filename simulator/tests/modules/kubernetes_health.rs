@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_engine::diag::Fault;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::world::{
-    EndedRun, Ending, FailureKind, Query, Reply, RunningProcess, Runs, Stall,
+    EndedRun, Ending, FailureKind, Op, Query, Reply, RunningProcess, Runs, Stall,
 };
 use quorate_operations::health::checks::Severity;
 use quorate_operations::health::report::{Report, Request, report};
@@ -27,6 +27,8 @@ const CP1: usize = 2;
 const WORKER: usize = 3;
 const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
 const READYZ: &str = "\"Readiness\"";
+const EVICTION: &str =
+    r#"kubelet_configuration = { evictionHard = { "nodefs.available" = "99%" } }"#;
 const MAX_PODS: &str = "kubelet_configuration = { maxPods = 50 }";
 
 /// One member, two control plane nodes and a worker.
@@ -119,10 +121,14 @@ fn assert_contains(text: &str, part: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn flag_that_locks_out_the_probes_is_rolled_back_on_the_first_node() {
+async fn flag_that_locks_out_the_probes_is_refused_or_rolled_back_on_the_first_node() {
     let cluster = Cluster::new().await;
     let config_maps = cluster.simulation.config_maps();
-    let error = cluster.rolled_back(&flag("apiServer", r#"anonymous-auth = "false""#), "cp0").await;
+    let hardened = config(&flag("apiServer", r#"anonymous-auth = "false""#));
+    let refused = cluster.bench.attempt(&hardened, PlanOptions::default(), false).await;
+    assert_contains(&refused.err().unwrap(), "the kubelet kills it");
+    let indirect = flag("apiServer", r#"authorization-mode = "AlwaysAllow""#);
+    let error = cluster.rolled_back(&indirect, "cp0").await;
     assert_contains(&error, "gets status 401, so the kubelet will kill it");
     assert!(!cluster.has_changed(CP1));
     assert_eq!(cluster.simulation.config_maps(), config_maps);
@@ -340,13 +346,25 @@ async fn component_that_does_not_listen_where_it_is_probed_is_rolled_back() {
 
 #[tokio::test(start_paused = true)]
 async fn setting_under_which_a_program_runs_but_does_harm_is_rolled_back() {
-    let eviction = r#"kubelet_configuration = { evictionHard = { "nodefs.available" = "99%" } }"#;
     let paths = flag("scheduler", r#"authorization-always-allow-paths = "/metrics""#);
-    for (inputs, cause) in [(eviction, "DiskPressure"), (paths.as_str(), "gets status 403")] {
+    for (inputs, cause) in [(EVICTION, "DiskPressure"), (paths.as_str(), "gets status 403")] {
         let cluster = Cluster::new().await;
         assert_contains(&cluster.rolled_back(inputs, "cp0").await, cause);
         assert!(!cluster.has_changed(CP1) && !cluster.has_changed(WORKER));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn harm_of_an_interrupted_change_is_not_excused_when_it_is_resumed() {
+    let complete = Cluster::new().await;
+    complete.rolled_back(EVICTION, "cp0").await;
+    let is_restart = |op: &Op| matches!(op, Op::Unit { .. });
+    let restart = complete.hosts[CP0].world().done.iter().position(is_restart).unwrap();
+    let cluster = Cluster::new().await;
+    cluster.hosts[CP0].fault(restart, HostFault::Drop);
+    cluster.bench.try_run(&config(EVICTION), Goal::Converge, true).await;
+    assert!(names_in(&status(&cluster.bench).await).contains(&"node_under_pressure"));
+    assert_contains(&cluster.rolled_back(EVICTION, "cp0").await, "DiskPressure");
 }
 
 #[tokio::test(start_paused = true)]

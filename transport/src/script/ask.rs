@@ -95,9 +95,8 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 let names = sh::join([unit.as_str(), pod.as_deref().unwrap_or_default()]);
                 let process = match process {
                     ProcessOf::Lock(path) => format!("etcd {}", word(path)),
-                    // The kernel keeps only the first 15 bytes of the name.
                     ProcessOf::Executable(name) => {
-                        format!("{} ''", sh::quote(&format!("{name:.15}")))
+                        format!("{} ''", sh::quote(name))
                     }
                 };
                 evidence.push(format!("runs {index} {names} {process}"));

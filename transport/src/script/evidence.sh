@@ -131,9 +131,9 @@ runs_of_pod() {
 runs() {
     printf 'v %s ' "$1"
     (
-        now=$(date +%s) executable=$4
-        if [ -n "$5" ]; then pid=$(holders "$1" "$5"); else pid=$(program "$1" "$4"); fi
-        pid=${pid##* }
+        now=$(date +%s) executable=$(printf %.15s "$4")
+        if [ -n "$5" ]; then pid=$(holders "$1" "$5"); else pid=$(host_processes "$4"); fi
+        pid=${pid##*[ /]}
         if [ -n "$pid" ] && age=$(age_of "$pid"); then echo "process $(condition_of "$pid") $age"; fi
         echo "unit $(systemctl show --value -p ActiveState -- "$2")"
         if [ -n "$3" ]; then runs_of_pod "$2" "$3"; else runs_of_unit "$2"; fi

@@ -47,3 +47,12 @@ open_trusted() {
     printf '%s follows a symbolic link that a user other than root can replace.\n' "$1"
     return "$UNTRUSTED"
 }
+# Prints the directories in /proc of root's processes that are named $1 and use the host's network.
+# Any user can choose a name, and a pod can run a control plane of its own. Names have 15 letters.
+host_processes() {
+    for name in $(grep -lxF -- "$(printf %.15s "$1")" /proc/[0-9]*/comm); do
+        if grep -q '^Uid:.0[^0-9]' "${name%/*}/status" && [ "${name%/*}/ns/net" -ef /proc/self/ns/net ]; then
+            printf '%s\n' "${name%/*}"
+        fi
+    done
+}

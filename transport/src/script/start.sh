@@ -63,14 +63,5 @@ is_on_path() {
 swap_units() {
     systemctl show -p LoadState -- swap.target "$(systemd-escape --path --suffix=swap -- "$1")"
 }
-# Prints the directories in /proc of root's processes that are named $1 and use the host's network.
-# Any user can choose a name, and a pod can run a control plane of its own. Names have 15 letters.
-host_processes() {
-    for name in $(grep -lxF -- "$(printf %.15s "$1")" /proc/[0-9]*/comm); do
-        if grep -q '^Uid:.0[^0-9]' "${name%/*}/status" && [ "${name%/*}/ns/net" -ef /proc/self/ns/net ]; then
-            printf '%s\n' "${name%/*}"
-        fi
-    done
-}
 # Prints the command line of the process in directory $1 of /proc, one word on each line.
 command_line() { tr '\000' '\n' <"$1/cmdline"; }

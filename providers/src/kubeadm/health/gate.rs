@@ -75,7 +75,7 @@ fn judge(health: &NodeHealth, excused: &Parts) -> WaitStatus {
     let Some(why) = first_reason else { return WaitStatus::Met };
     let advice = help!(
         "Correct the change, or repair the node: `{}` shows what does not work now. If the node is \
-         only slow, set QUORATE_TIMEOUT_SCALE.",
+         only slow, set QUORATE_TIMEOUT_SCALE. If it was broken before, -exclude leaves it out.",
         Quorate::Status
     );
     WaitStatus::Advised(Box::new(WaitStatus::Pending(why)), advice)

@@ -8,6 +8,7 @@ use quorate_engine::world::{EndedRun, Ending, Reply};
 
 use super::{evidence, object_in, unix_time};
 use crate::kube::fields::Fields;
+use crate::kube::pod::is_false;
 use crate::kubeadm::component::Component;
 use crate::kubelet::failure_log::plain;
 
@@ -33,12 +34,30 @@ pub(super) struct Lease {
 /// Returns the API path of a component's lease, or `None` if it works without an election.
 pub(super) fn path(component: Component, pod: &Fields) -> Option<String> {
     let flag = |name: &str| pod.get(name).map(String::as_str);
-    if component == Component::ApiServer || flag("--leader-elect") == Some("false") {
+    if component == Component::ApiServer || flag("--leader-elect").is_some_and(is_false) {
         return None;
     }
     let namespace = flag("--leader-elect-resource-namespace").unwrap_or("kube-system");
     let name = flag("--leader-elect-resource-name").unwrap_or(component.name());
     Some(format!("/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"))
+}
+
+/// Adds the flags that the file of a scheduler's `--config` stands for. An election flag overrides
+/// the file, but `--kubeconfig` is ignored. (kube-scheduler: `Options.ApplyTo`)
+pub(super) fn add_scheduler_config(pod: &mut Fields, config: &Fields) {
+    for (flag, field) in [
+        ("--leader-elect", "leaderElection.leaderElect"),
+        ("--leader-elect-resource-name", "leaderElection.resourceName"),
+        ("--leader-elect-resource-namespace", "leaderElection.resourceNamespace"),
+        ("--leader-elect-retry-period", "leaderElection.retryPeriod"),
+    ] {
+        if let Some(value) = config.get(field) {
+            pod.entry(flag.to_owned()).or_insert_with(|| value.clone());
+        }
+    }
+    if let Some(path) = config.get("clientConnection.kubeconfig") {
+        pod.insert("--kubeconfig".to_owned(), path.clone());
+    }
 }
 
 /// Returns a time within which the leader renews the lease.
@@ -113,6 +132,16 @@ impl Lease {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn configuration_file_of_a_scheduler_can_name_another_lease() {
+        let mut pod = Fields::new();
+        let config = [("leaderElection.resourceName".to_owned(), "other".to_owned())].into();
+        add_scheduler_config(&mut pod, &config);
+        assert!(path(Component::Scheduler, &pod).unwrap().ends_with("/kube-system/leases/other"));
+        pod.insert("--leader-elect".to_owned(), "0".to_owned());
+        assert_eq!(path(Component::Scheduler, &pod), None);
+    }
 
     #[test]
     fn election_after_a_restart_is_no_outage_unless_the_last_leader_failed_at_once() {

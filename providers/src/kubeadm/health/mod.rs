@@ -173,9 +173,9 @@ impl Cause {
     pub fn advice(self) -> &'static str {
         match self {
             Cause::ProbeRejected => {
-                "The kubelet's probes are anonymous, so remove `anonymous-auth=false`. Since \
+                "The kubelet's probes need anonymous access to /livez and /readyz. Since \
                  Kubernetes 1.32, `anonymous.conditions` in the file of `authentication-config` \
-                 can limit anonymous requests to /livez and /readyz instead."
+                 can allow only those, in place of `anonymous-auth=false`."
             }
             Cause::ExitsAsLeader => {
                 "Correct what its log names. A node on standby can have the same fault, which \

@@ -15,6 +15,7 @@ use super::{
     Cause, NodeHealth, Part, Readiness, Verdict, evidence, object_in, probes, unix_time,
     why_unusable,
 };
+use crate::kube::container::Container;
 use crate::kube::fields::{self, Fields};
 use crate::kubeadm::api_client::{self, Route};
 use crate::kubeadm::certificates::KUBELET_CERTIFICATE;
@@ -131,7 +132,7 @@ impl<'c> Observer<'c> {
         let mut pods = BTreeMap::new();
         for (component, manifest) in Component::ALL.into_iter().zip(manifests) {
             if let Some(bytes) = manifest {
-                pods.insert(component, fields::of_pod(&String::from_utf8_lossy(&bytes)));
+                pods.insert(component, read_pod(caller, &String::from_utf8_lossy(&bytes)).await?);
             }
         }
         let is_control_plane = is_marked || !pods.is_empty();
@@ -148,7 +149,7 @@ impl<'c> Observer<'c> {
             node_name: node_name.unwrap_or_else(|| hostname.clone()),
             hostname,
             endpoint: kubeconfig.and_then(Kubeconfig::server).map(str::to_owned),
-            kubelet_settings: fields::of(&serde_saphyr::from_str(&settings).unwrap_or_default()),
+            kubelet_settings: fields_in(&settings),
             pods,
         })
     }
@@ -476,6 +477,24 @@ fn node_name(certificate: &Reply, kubeconfig: Option<&Kubeconfig>) -> Option<Str
     };
     let users = [common_name(), kubeconfig.and_then(Kubeconfig::user).map(str::to_owned)];
     users.iter().flatten().find_map(|user| user.strip_prefix("system:node:")).map(str::to_owned)
+}
+
+/// Returns the fields of a component's manifest, with the settings of its election, and with its
+/// `--kubeconfig` as a path on the host.
+async fn read_pod(caller: &Caller, manifest: &str) -> Result<Fields, WorldError> {
+    let mut pod = fields::of_pod(manifest);
+    let Some(container) = Container::first(manifest) else { return Ok(pod) };
+    if let Some(path) = pod.get("--config").and_then(|path| container.on_host(path)) {
+        leases::add_scheduler_config(&mut pod, &fields_in(&text_of(caller, &path).await?));
+    }
+    if let Some(path) = pod.remove("--kubeconfig").and_then(|path| container.on_host(&path)) {
+        pod.insert("--kubeconfig".to_owned(), path);
+    }
+    Ok(pod)
+}
+
+fn fields_in(yaml: &str) -> Fields {
+    fields::of(&serde_saphyr::from_str(yaml).unwrap_or_default())
 }
 
 /// Returns the text of a file, which is empty if it is missing.

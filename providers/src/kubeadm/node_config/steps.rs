@@ -365,6 +365,13 @@ impl Procedure<'_> {
             return None;
         }
         let mut excused = self.excused.clone();
+        // The interrupted run may be what has broken a part. If it is not, the rollback ends the
+        // resumption, and the next run excuses that part. The kubelet's turn comes later.
+        if self.work.is_resumed {
+            let awaits_kubelet = self.work.restarts_kubelet && !required.contains(&Part::Kubelet);
+            let of_kubelet = [Part::Kubelet, Part::Node, Part::Resources];
+            excused.retain(|part| awaits_kubelet && of_kubelet.contains(part));
+        }
         excused.retain(|part| !required.contains(part));
         for &component in &self.work.restarted {
             excused.remove(&Part::of(component));
