@@ -32,7 +32,7 @@ module "prepared" {
   modules = []
   sysctls = { "net.ipv4.ip_forward" = "1" }
   runtime = {
-    service = "containerd"
+    service = "containerd.service"
     file    = "/etc/containerd/config.toml"
     content = "${file("containerd.toml")}${local.runtime_settings}"
   }
