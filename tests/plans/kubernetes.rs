@@ -95,6 +95,7 @@ fn summary(plan: &str) -> &str {
 #[tokio::test(start_paused = true)]
 async fn changes_of_nodes_have_an_order_and_a_downtime() {
     let cluster = running(&hcl("")).await;
+    cluster.simulation.workload(|workload| workload.add_pod("scratch", "w2", None));
     let audit = cluster.plan(&hcl(AUDIT), Goal::Converge, NOW).await;
     golden("kubernetes-audit", &audit);
     assert!(summary(&audit).lines().count() <= SCREEN, "{audit}");

@@ -63,7 +63,7 @@ pub struct SimulatedCluster {
     env: Arc<Seal>,
     hosts: Arc<Hosts>,
     pub fakes: Vec<Arc<Fake>>,
-    simulation: Arc<Simulation>,
+    pub simulation: Arc<Simulation>,
 }
 
 /// A plan and its diagnostics.
