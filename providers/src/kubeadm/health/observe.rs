@@ -149,7 +149,7 @@ impl<'c> Observer<'c> {
             node_name: node_name.unwrap_or_else(|| hostname.clone()),
             hostname,
             endpoint: kubeconfig.and_then(Kubeconfig::server).map(str::to_owned),
-            kubelet_settings: fields_in(&settings),
+            kubelet_settings: fields::of_yaml(&settings),
             pods,
         })
     }
@@ -485,16 +485,12 @@ async fn read_pod(caller: &Caller, manifest: &str) -> Result<Fields, WorldError>
     let mut pod = fields::of_pod(manifest);
     let Some(container) = Container::first(manifest) else { return Ok(pod) };
     if let Some(path) = pod.get("--config").and_then(|path| container.on_host(path)) {
-        leases::add_scheduler_config(&mut pod, &fields_in(&text_of(caller, &path).await?));
+        leases::add_scheduler_config(&mut pod, &fields::of_yaml(&text_of(caller, &path).await?));
     }
     if let Some(path) = pod.remove("--kubeconfig").and_then(|path| container.on_host(&path)) {
         pod.insert("--kubeconfig".to_owned(), path);
     }
     Ok(pod)
-}
-
-fn fields_in(yaml: &str) -> Fields {
-    fields::of(&serde_saphyr::from_str(yaml).unwrap_or_default())
 }
 
 /// Returns the text of a file, which is empty if it is missing.

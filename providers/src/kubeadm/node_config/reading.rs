@@ -316,7 +316,7 @@ impl Reading {
         if !files.is_set_up {
             return;
         }
-        self.documents.kubelet = files.kubelet.as_deref().map(fields_in).unwrap_or_default();
+        self.documents.kubelet = files.kubelet.as_deref().map(fields::of_yaml).unwrap_or_default();
         if !is_control_plane {
             return;
         }
@@ -351,8 +351,8 @@ impl Documents {
         for text in output.split("\n---\n") {
             let document: Json = serde_saphyr::from_str(text).unwrap_or_default();
             match document["kind"].as_str() {
-                Some("ClusterConfiguration") => documents.cluster = fields_in(text),
-                Some("KubeletConfiguration") => documents.kubelet = fields_in(text),
+                Some("ClusterConfiguration") => documents.cluster = fields::of_yaml(text),
+                Some("KubeletConfiguration") => documents.kubelet = fields::of_yaml(text),
                 Some("Pod") => {
                     let name = document["metadata"]["name"].as_str().unwrap_or_default();
                     documents.add_pod(name, text);
@@ -362,10 +362,6 @@ impl Documents {
         }
         documents
     }
-}
-
-fn fields_in(yaml: &str) -> Fields {
-    fields::of(&serde_saphyr::from_str::<Map<String, Json>>(yaml).unwrap_or_default())
 }
 
 /// The files that kubeadm has written.
