@@ -57,12 +57,16 @@ impl World {
             ["sh", "-c", script, name] if script.contains("useradd") => {
                 self.users.insert((*name).to_owned());
             }
-            ["sh", "-c", _, "back-up", path, backup] if !self.directories.contains_key(*backup) => {
-                self.directories
-                    .insert((*backup).to_owned(), (0o700, "root".into(), "root".into()));
-                self.copy(path, &format!("{backup}/file"));
+            ["sh", "-c", _, "back-up", path, backup] => {
+                let private = (0o700, "root".into(), "root".into());
+                if self.directories.insert((*backup).to_owned(), private).is_none() {
+                    self.copy(path, &format!("{backup}/file"));
+                }
             }
-            ["sh", "-c", _, "restore", path, backup] if self.directories.contains_key(*backup) => {
+            ["sh", "-c", _, "restore", path, backup] => {
+                if !self.directories.contains_key(*backup) {
+                    return;
+                }
                 self.files.remove(*path);
                 self.copy(&format!("{backup}/file"), path);
                 self.touched(path);

@@ -78,11 +78,11 @@ pub(super) fn check_nodes(
             let changed = stored.value(addr, registry).as_ref().and_then(Host::of_object);
             if changed.is_some_and(|changed| changed.address() == host.address()) {
                 let why = format!("An apply did not finish {addr}, so {name} might not work again");
-                return Err(refused(
-                    "Unfinished changes",
-                    &why,
-                    help!("Run `{}` first.", Quorate::Apply),
-                ));
+                let help = help!(
+                    "Run `{}` first. If the node is too broken for that, reboot it by hand.",
+                    Quorate::Apply
+                );
+                return Err(refused("Unfinished changes", &why, help));
             }
         }
     }

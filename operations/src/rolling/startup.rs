@@ -49,6 +49,9 @@ async fn check_turn(
     if refusal.is_none() && turn.disruption.is_some() {
         let found = kubeadm::startup::check(look, &turn.host, stop_of(request)).await;
         refusal = found.map_err(|error| error.diagnostic())?;
+        if let Some(refusal) = &mut refusal {
+            refusal.detail += "\nNothing was changed.";
+        }
     }
     if let Some(mut refusal) = refusal {
         let help = refusal.help.get_or_insert_default();

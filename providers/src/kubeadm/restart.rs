@@ -95,6 +95,7 @@ pub async fn all_components(
         processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
     }
     steps.push(wait(host, REPLACED, "the components have new processes", processes));
+    steps.push(in_effect::until_in_effect(host, Programs::components()));
     Ok((names, steps))
 }
 

@@ -30,6 +30,8 @@ pub struct Pod {
     pub(super) is_terminating: bool,
     has_controller: bool,
     has_empty_dir: bool,
+    /// The keys of its tolerations. An empty one matches every taint.
+    tolerated: Vec<String>,
     /// The name of a disruption budget that covers it and allows no disruption.
     blocked_by: Option<String>,
 }
@@ -42,6 +44,12 @@ impl Pods {
             to_evict: to_evict.map(|pod| Pod::of(pod, budgets)).collect(),
             test_image: pods.iter().find_map(test_image),
         }
+    }
+
+    /// Returns true if any of the pods may tolerate a taint with this key.
+    pub fn tolerate(&self, taint: &str) -> bool {
+        let mut keys = self.to_evict.iter().flat_map(|pod| &pod.tolerated);
+        keys.any(|key| key.is_empty() || key == taint)
     }
 
     /// Names each disruption budget that allows no eviction now, with its pods.
@@ -85,6 +93,9 @@ impl Pod {
             is_terminating: is_terminating(pod),
             has_controller: controller(pod).is_some(),
             has_empty_dir: volumes.any(|volume| volume["emptyDir"].is_object()),
+            tolerated: elements(&pod["spec"]["tolerations"])
+                .map(|toleration| text(&toleration["key"]))
+                .collect(),
             blocked_by: budget.map(|budget| text(&budget["metadata"]["name"])),
         }
     }

@@ -8,6 +8,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{
     Disruption, MachineAction, MachineTurn, ObjectChange, Protection,
 };
+use quorate_engine::value::Value;
 use quorate_engine::world::{
     Host, Op, Query, Reply, Requirement, StartRequirement, Step, UnitVerb,
 };
@@ -19,6 +20,8 @@ use crate::kube::kubelet::MANIFESTS_DIR;
 use crate::kubeadm::declared::Declared;
 use crate::kubeadm::health::Part;
 use crate::kubeadm::node::command;
+use crate::kubeadm::node_config;
+use crate::kubeadm::startup::{self, Stop};
 use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
 use crate::kubelet::dropin;
 
@@ -38,6 +41,7 @@ impl<'a> Planner<'a> {
             return;
         }
         let is_down = before.and_then(|before| before.attr("running")?.as_bool()) == Some(false);
+        let is_kubelet = program == "kubelet";
         let action = MachineAction::Restart(vec![program]);
         let mut disruption = Disruption::new(host.to_string(), action.clone());
         let mut protection = Protection::default();
@@ -52,7 +56,8 @@ impl<'a> Planner<'a> {
             }
             // A restore stops Kubernetes, and must not wait for it.
             if !self.plan.is_part_of_restore {
-                protection.checks = vec![until_runtime_serves(&host), turn.verify];
+                protection.checks =
+                    vec![until_runtime_serves(&host, self.cgroup_driver(&host)), turn.verify];
                 protection.checks.extend(self.test_pod(rollout, node, attempt));
                 protection.cleanup.extend(turn.uncordon);
             }
@@ -70,7 +75,20 @@ impl<'a> Planner<'a> {
         protection.cleanup.extend(paths.iter().map(|path| backup::discard(&host, path)));
         disruption.objects.push(service.addr.clone());
         disruption.objects.extend(files.iter().map(|file| file.addr.clone()));
-        let inputs = files.iter().flat_map(|file| self.back_up(file, &host)).collect();
+        let mut inputs: Vec<Job> =
+            files.iter().flat_map(|file| self.back_up(file, &host)).collect();
+        // A kubelet that could not start with its current files could not be rolled back either.
+        if is_kubelet && rank == Rank::Service {
+            let before = vec![startup::gate(&host, Stop::kubelet())];
+            match inputs.first() {
+                Some(first) => self
+                    .result
+                    .protections
+                    .push((*first, Protection { before, ..Protection::default() })),
+                None => protection.before = before,
+            }
+        }
+        inputs.extend(self.packages_of(service, &host));
         self.turns.push((rank, MachineTurn { inputs, ..MachineTurn::of(job) }));
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, disruption));
@@ -113,6 +131,15 @@ impl<'a> Planner<'a> {
                 && file.after.is_some_and(|after| is_on(after, host))
         };
         self.plan.objects.iter().filter(is_input).collect()
+    }
+
+    /// Returns the jobs in a service's module that install packages on its host.
+    fn packages_of(&self, service: &ObjectChange<'_>, host: &Host) -> Vec<Job> {
+        let module =
+            self.plan.objects.iter().filter(|object| object.addr.module == service.addr.module);
+        let packages = module.filter(|object| kind(object) == "host_package");
+        let changes = packages.filter_map(|object| object.apply);
+        changes.filter(|(_, planned)| is_on(&planned.after, host)).map(|(job, _)| job).collect()
     }
 
     /// Puts a backup before each job that changes a file on `host`, and returns those jobs.
@@ -159,6 +186,19 @@ impl<'a> Planner<'a> {
         ]
     }
 
+    /// Returns the cgroup driver of a node's kubelet, unless the host has been reinstalled.
+    fn cgroup_driver(&self, host: &Host) -> Option<String> {
+        let of_node =
+            |node: &Value| if is_on(node, host) { node_config::cgroup_driver(node) } else { None };
+        let mut planned = self.plan.objects.iter().filter(|object| kind(object) == "kubeadm_node");
+        match planned.find(|node| node.after.is_some_and(|after| is_on(after, host))) {
+            Some(node) => of_node(node.before?),
+            None => {
+                (self.plan.stored)(&["kubeadm_node"]).iter().find_map(|(_, node)| of_node(node))
+            }
+        }
+    }
+
     fn has_other_static_pod_path(&self, host: &Host) -> bool {
         let nodes = (self.plan.stored)(&["kubeadm_node"]);
         let Some((_, node)) = nodes.iter().find(|(_, node)| is_on(node, host)) else {
@@ -203,13 +243,16 @@ fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step
 }
 
 /// containerd stays active if its CRI plugin rejects a setting, and the kubelet takes half a minute
-/// to notice.
-fn until_runtime_serves(host: &Host) -> Step {
-    let query = Query::Unmet(Requirement::Start(StartRequirement::RuntimeRuns));
+/// to notice. With another cgroup `driver` than the kubelet's, pods fail only minutes later.
+fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step {
+    let requirements = [StartRequirement::RuntimeRuns]
+        .into_iter()
+        .chain(driver.map(StartRequirement::RuntimeDriver));
+    let ask = |requirement| steps::ask(host, Query::Unmet(Requirement::Start(requirement)));
     let wait = Op::Await {
         condition: RUNTIME_SERVES.into(),
         what: "the container runtime serves the kubelet".to_owned(),
-        asks: vec![steps::ask(host, query)],
+        asks: requirements.map(ask).collect(),
         progress: Vec::new(),
         limit: RUNTIME_LIMIT,
         retry: None,
@@ -223,6 +266,7 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     if condition != RUNTIME_SERVES {
         return None;
     }
-    let [Reply::Value(why)] = replies else { return Some(WaitStatus::Met) };
+    let unmet = replies.iter().find(|reply| matches!(reply, Reply::Value(_)));
+    let Some(Reply::Value(why)) = unmet else { return Some(WaitStatus::Met) };
     Some(WaitStatus::Failing(why.as_str().unwrap_or_default().to_owned()))
 }

@@ -126,6 +126,11 @@ pub(super) fn has_api_server(object: &Value) -> bool {
     node.address().is_some() && node.running().is_some()
 }
 
+/// Returns the cgroup driver in the configuration of a node's kubelet.
+pub(super) fn cgroup_driver(object: &Value) -> Option<String> {
+    NodeAttrs::of(object).running()?.cgroup_driver
+}
+
 /// The resource type `kubeadm_node`.
 #[derive(Debug)]
 pub struct KubeadmNode;

@@ -18,7 +18,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
 use quorate_engine::world::{Host, Reply, Step};
 
-use self::survey::ApiServer;
+use self::survey::{ApiServer, CONTROL_PLANE_TAINT};
 use super::drain::cordon::{Cordon, Ready, Scheduling};
 use super::health::{Part, Parts, gate};
 use super::node::API_SERVER;
@@ -96,7 +96,7 @@ impl Rollout {
         let mut turn = NodeTurn {
             gate,
             drain: None,
-            verify: gate::until_works(&node.host, &self.excused(node, attempt)),
+            verify: gate::until_works(&node.host, &self.excused(node, &disruption.action, attempt)),
             uncordon: None,
             disruption,
         };
@@ -216,27 +216,33 @@ impl Rollout {
             return true;
         }
         let own_name = self.survey.registered_name(node);
-        self.survey.registered.iter().any(|(name, other)| {
-            // The pods of a node tolerate its taints, and are not known to tolerate more.
-            name != own_name && other.taints.is_subset(&own.taints) && self.takes_pods(name, other)
-        })
+        let pods = self.survey.pods(node);
+        let is_tolerated = |taint: &String| {
+            // CoreDNS tolerates that one, which makes no room for the other pods.
+            let is_workers_taint = taint != CONTROL_PLANE_TAINT;
+            own.taints.contains(taint)
+                || is_workers_taint && pods.is_some_and(|pods| pods.tolerate(taint))
+        };
+        let others = self.survey.registered.iter().filter(|(name, _)| *name != own_name);
+        others
+            .filter(|(_, other)| other.taints.iter().all(is_tolerated))
+            .any(|(name, other)| self.takes_pods(name, other))
     }
 
     fn takes_pods(&self, name: &str, node: &Scheduling) -> bool {
-        if self.leaving.contains(name) {
+        if self.leaving.contains(name) || node.cordon == Some(Cordon::Operator) {
             return false;
         }
-        match node.cordon {
-            None => node.ready == Ready::True,
-            Some(Cordon::Quorate) => self.cluster.nodes.iter().any(|known| {
-                self.repaired.contains(&known.name) && self.survey.registered_name(known) == name
-            }),
-            Some(Cordon::Operator) => false,
+        if node.cordon.is_none() && node.ready == Ready::True {
+            return true;
         }
+        let mut repaired =
+            self.cluster.nodes.iter().filter(|known| self.repaired.contains(&known.name));
+        repaired.any(|known| self.survey.registered_name(known) == name && self.is_broken(known))
     }
 
     /// Returns the failures that cannot be blamed on the change of a node.
-    fn excused(&self, node: &NodeHost, attempt: Attempt) -> Parts {
+    fn excused(&self, node: &NodeHost, action: &MachineAction, attempt: Attempt) -> Parts {
         let mut excused = self.survey.failing(node);
         // No node works without the API, and waiting for it could block the repair of etcd.
         if self.via().is_none() {
@@ -246,9 +252,9 @@ impl Rollout {
         if attempt == Attempt::Resumed || self.is_left_cordoned(node) {
             excused.retain(|part| part.is_shared());
         }
-        // These were not read, but can be once the run has repaired an API server.
-        if !node.is_control_plane && !self.has_api_server() {
-            excused.retain(|part| !matches!(part, Part::Node | Part::Resources));
+        // Everything starts anew, and the next nodes count on this one to take their pods.
+        if *action == MachineAction::Reboot {
+            excused.retain(|part| part.is_shared() || *part == Part::Resources);
         }
         excused
     }

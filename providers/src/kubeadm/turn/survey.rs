@@ -14,7 +14,7 @@ use crate::kubeadm::health::{self, NodeHealth, Parts, Readiness};
 use crate::kubeadm::status::Kubernetes;
 
 /// The taint that kubeadm gives a control plane node.
-const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
+pub(super) const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
 
 /// A node, and where it runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
