@@ -1,9 +1,11 @@
 //! The static pods of a control plane node. (kubernetes.io: "Implementation details" of kubeadm)
 
+use serde::{Deserialize, Serialize};
+
 use super::node::DIR;
 
 /// A control plane component.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Component {
     ApiServer,
     ControllerManager,
