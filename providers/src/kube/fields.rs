@@ -29,11 +29,6 @@ pub fn of_yaml(text: &str) -> Option<Fields> {
     Some(of(document.as_object()?))
 }
 
-/// Returns the fields of a YAML document. Text that is no such document has none.
-pub(crate) fn of_yaml(text: &str) -> Fields {
-    of(&serde_saphyr::from_str(text).unwrap_or_default())
-}
-
 /// Returns the fields of a static pod, except for its metadata. The path of a flag is the flag,
 /// such as `--secure-port`. Text that is no pod has no fields.
 pub(crate) fn of_pod(manifest: &str) -> Fields {

@@ -149,7 +149,7 @@ impl<'c> Observer<'c> {
             node_name: node_name.unwrap_or_else(|| hostname.clone()),
             hostname,
             endpoint: kubeconfig.and_then(Kubeconfig::server).map(str::to_owned),
-            kubelet_settings: fields::of_yaml(&settings),
+            kubelet_settings: fields::of_yaml(&settings).unwrap_or_default(),
             pods,
         })
     }
@@ -485,7 +485,10 @@ async fn read_pod(caller: &Caller, manifest: &str) -> Result<Fields, WorldError>
     let mut pod = fields::of_pod(manifest);
     let Some(container) = Container::first(manifest) else { return Ok(pod) };
     if let Some(path) = pod.get("--config").and_then(|path| container.on_host(path)) {
-        leases::add_scheduler_config(&mut pod, &fields::of_yaml(&text_of(caller, &path).await?));
+        leases::add_scheduler_config(
+            &mut pod,
+            &fields::of_yaml(&text_of(caller, &path).await?).unwrap_or_default(),
+        );
     }
     if let Some(path) = pod.remove("--kubeconfig").and_then(|path| container.on_host(&path)) {
         pod.insert("--kubeconfig".to_owned(), path);

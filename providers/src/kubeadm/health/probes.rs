@@ -60,7 +60,7 @@ fn url(pod: &Fields, probe: &str) -> Option<String> {
 /// Probes")
 pub(super) fn verdict(url: &str, reply: &Reply) -> Verdict {
     match reply {
-        Reply::Http { status: 200..400, .. } => Readiness::Ready.into(),
+        Reply::Http { status: 200..=399, .. } => Readiness::Ready.into(),
         // Unlike 403, this does not pass once the API server has loaded its RBAC rules.
         Reply::Http { status: 401, .. } => {
             let why = format!("its probe {url} gets status 401, so the kubelet will kill it");

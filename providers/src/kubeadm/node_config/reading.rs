@@ -9,7 +9,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Query, Reply, WantContent, WorldError};
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value as Json, json};
+use serde_json::{Value as Json, json};
 
 use super::other_pods::{self, OtherPods};
 use super::{NodeAttrs, Running, steps, waits};
@@ -316,7 +316,8 @@ impl Reading {
         if !files.is_set_up {
             return;
         }
-        self.documents.kubelet = files.kubelet.as_deref().map(fields::of_yaml).unwrap_or_default();
+        self.documents.kubelet =
+            files.kubelet.as_deref().and_then(fields::of_yaml).unwrap_or_default();
         if !is_control_plane {
             return;
         }
@@ -351,8 +352,12 @@ impl Documents {
         for text in output.split("\n---\n") {
             let document: Json = serde_saphyr::from_str(text).unwrap_or_default();
             match document["kind"].as_str() {
-                Some("ClusterConfiguration") => documents.cluster = fields::of_yaml(text),
-                Some("KubeletConfiguration") => documents.kubelet = fields::of_yaml(text),
+                Some("ClusterConfiguration") => {
+                    documents.cluster = fields::of_yaml(text).unwrap_or_default()
+                }
+                Some("KubeletConfiguration") => {
+                    documents.kubelet = fields::of_yaml(text).unwrap_or_default()
+                }
                 Some("Pod") => {
                     let name = document["metadata"]["name"].as_str().unwrap_or_default();
                     documents.add_pod(name, text);
