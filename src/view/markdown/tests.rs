@@ -4,6 +4,7 @@ use quorate_engine::value::Value;
 
 use super::diff::diff_line;
 use super::*;
+use crate::review::{Mark, Row};
 use crate::view::notice::notices;
 use crate::view::plan::tests::sample::*;
 
