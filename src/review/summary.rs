@@ -490,7 +490,7 @@ fn changes_outside_clusters(objects: &[&PlannedObject]) -> Vec<String> {
     let mut interruptions = BTreeSet::new();
     let mut counted = Vec::new();
     for &object in objects {
-        let steps = object.change.steps().iter();
+        let steps = object.change.steps().into_iter();
         let own: Vec<(String, &str)> = steps
             .filter_map(|step| Some((interruption(&step.op)?, &*step.host.as_ref()?.name)))
             .collect();

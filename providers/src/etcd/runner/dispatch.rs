@@ -10,7 +10,9 @@ use crate::attrs::typed::Names;
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::systemd::{self, Systemd};
 use crate::etcd::spec::flags::GUARD_URL;
+use crate::etcd::spec::listeners::Listener;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
+use crate::etcd::spec::settings_file::flags_in_variables;
 
 /// Returns the runner of a member.
 pub fn of(object: &Value) -> &'static dyn Runner {
@@ -22,6 +24,17 @@ pub fn flags_of(object: &Value) -> Flags {
     let planned = || of(object).member(object).into_iter().flat_map(|member| member.flags());
     let planned = || planned().map(|flag| (flag.name, flag.value)).collect();
     of(object).known_flags(object).unwrap_or_else(planned)
+}
+
+/// Returns the listeners that a member's flags and variables open, or none if these are unknown.
+pub fn listeners_of(object: &Value) -> Vec<Listener> {
+    let flags = flags_of(object);
+    if flags.is_empty() {
+        return Vec::new();
+    }
+    let mut settings = flags_in_variables(attrs::text_map(object, Names::<Inputs>::extra_envs));
+    settings.extend(flags);
+    Listener::all(&settings)
 }
 
 /// Returns the number of initial members that a member was bootstrapped with, including itself, or

@@ -12,6 +12,7 @@ pub mod throwaway_ca;
 pub mod unit_settings;
 
 pub use self::dispatch::flags_of;
+pub use self::dispatch::listeners_of;
 pub use self::dispatch::of;
 pub(super) use self::dispatch::{has_bootstrap_guard, initial_size, is_guarded, wal_path};
 pub use self::interface::*;
