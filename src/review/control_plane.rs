@@ -26,9 +26,11 @@ pub struct KubernetesSummary {
     /// `None` if no node was queried, as for a new cluster and in an offline plan.
     #[serde(serialize_with = "condition_json")]
     condition: Option<ControlPlaneCondition>,
+    /// The changes, ordered by kind.
     pub changes: Vec<Change>,
     #[serde(serialize_with = "order_json")]
     order: Vec<Disruption>,
+    /// What does not serve meanwhile, if anything.
     pub downtime: Option<String>,
 }
 
