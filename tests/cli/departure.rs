@@ -59,7 +59,7 @@ fn summary_lists_what_a_removed_person_keeps() {
         let json = succeeds(&workspace, "quorate show -json saved");
         for kept in [
             "keep the private key of module.etcd.pki_ca.",
-            "output.password until you change them",
+            "keep the sensitive values in host_file.rclone, output.password",
             "keep the backups in s3://b/p/",
         ] {
             assert!(json.contains(kept), "{kept}\n{json}");
