@@ -155,6 +155,7 @@ impl Hosts {
     /// Fails if the host's connection settings are invalid.
     pub fn connect(&self, host: &Host) -> Result<Caller, WorldError> {
         Ok(Caller {
+            files: Default::default(),
             host: host.clone(),
             batcher: self.batcher_for(host)?,
             clients: self.clients.clone(),

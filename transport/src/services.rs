@@ -84,6 +84,7 @@ impl Clients {
 }
 
 /// A handle for calling services from one host.
+#[derive(Clone)]
 pub struct Caller {
     /// The host from which the call is made.
     pub host: Host,
@@ -95,6 +96,8 @@ pub struct Caller {
     pub api: Option<Arc<dyn ServiceApi>>,
     /// The user and password for the service, if the operator has given any.
     pub login: Option<Arc<Login>>,
+    /// The files of [`Caller::with_files`], by path.
+    pub(crate) files: HashMap<String, Option<Arc<[u8]>>>,
 }
 
 /// True if a query goes to a port rather than to a script.
@@ -184,11 +187,23 @@ impl Caller {
         reply
     }
 
+    /// Reads files, and returns a handle that does not read them again. Otherwise each in a series
+    /// of requests would start a shell on the host for its credentials.
+    pub async fn with_files(&self, paths: &[String]) -> Result<Caller, WorldError> {
+        let files = paths.iter().cloned().zip(self.read(paths).await?).collect();
+        Ok(Caller { files, ..self.clone() })
+    }
+
     /// Returns the content of each file on the host, or `None` if it is missing.
     pub async fn read(
         &self,
         paths: &[impl AsRef<str>],
     ) -> Result<Vec<Option<Arc<[u8]>>>, WorldError> {
+        let known: Option<Vec<_>> =
+            paths.iter().map(|path| self.files.get(path.as_ref()).cloned()).collect();
+        if let Some(contents) = known {
+            return Ok(contents);
+        }
         let file = |path: &str| Query::File { path: path.to_owned(), content: WantContent::Always };
         let queries = paths.iter().map(|path| file(path.as_ref())).collect();
         let content = |reply| match reply {
@@ -330,6 +345,7 @@ mod tests {
                 clients: Arc::default(),
                 api: None,
                 login: None,
+                files: HashMap::new(),
             };
             caller.answer(&Query::Http { url: "http://127.0.0.1:2381/health".to_owned() }).await
         };
@@ -343,7 +359,14 @@ mod tests {
     async fn silent_service_gets_the_whole_timeout_once_a_minute() {
         let batcher = Arc::new(HostBatcher::new(Arc::new(Slow { answers: false })));
         let host = Host { name: "infra0".into(), connection: "{}".into() };
-        let caller = Caller { host, batcher, clients: Arc::default(), api: None, login: None };
+        let caller = Caller {
+            host,
+            batcher,
+            clients: Arc::default(),
+            api: None,
+            login: None,
+            files: HashMap::new(),
+        };
         let at = Endpoint::parse("https://a:2379").unwrap();
         for (pause, delay, waited) in [(0, 99, 10), (0, 99, 2), (60, 99, 10), (0, 1, 1), (0, 9, 9)]
         {

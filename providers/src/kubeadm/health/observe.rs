@@ -1,5 +1,5 @@
-//! Sends the queries of the observation from a node's host. Nothing is asked of an endpoint or an
-//! API server that has just failed to answer, so the timeouts of an outage do not add up.
+//! Sends the queries of the observation from a node's host. No object is read from an endpoint or
+//! an API server that has just failed to answer, so the timeouts of an outage do not add up.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -28,12 +28,13 @@ use crate::tls::Certificate;
 /// A file that marks a control plane node, even while its manifests are moved away.
 pub(in crate::kubeadm) const CONTROLLER_MANAGER_CONF: &str =
     "/etc/kubernetes/controller-manager.conf";
+const SCHEDULER_CONF: &str = "/etc/kubernetes/scheduler.conf";
 const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 const CNI_DIR: &str = "/etc/cni/net.d";
 /// The files in that directory that a container runtime loads.
 const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
 /// The pause before each observation of a gate, which would otherwise keep a starting node busy.
-const GATE_PAUSE: Duration = Duration::from_secs(1);
+const GATE_PAUSE: Duration = Duration::from_secs(2);
 /// A new kubelet knows of no pressure until its second report, ten seconds after the first.
 const UNTIL_SECOND_REPORT: Duration = Duration::from_secs(15);
 
@@ -50,8 +51,8 @@ pub(in crate::kubeadm) enum Purpose {
 }
 
 /// A host, with what its files say.
-struct Observer<'c> {
-    caller: &'c Caller,
+struct Observer {
+    caller: Caller,
     purpose: Purpose,
     is_node: bool,
     is_control_plane: bool,
@@ -115,24 +116,26 @@ impl NodeHealth {
     }
 }
 
-impl<'c> Observer<'c> {
-    async fn read(caller: &'c Caller, purpose: Purpose) -> Result<Observer<'c>, WorldError> {
+impl Observer {
+    async fn read(caller: &Caller, purpose: Purpose) -> Result<Observer, WorldError> {
         let manifest_paths = Component::ALL.map(Component::manifest);
-        let files = tokio::try_join!(
-            Kubeconfig::read(caller, KUBELET_CONF),
-            Kubeconfig::read(caller, ADMIN_CONF),
+        let kubeconfigs = [KUBELET_CONF, ADMIN_CONF, CONTROLLER_MANAGER_CONF, SCHEDULER_CONF];
+        let mut paths = manifest_paths.to_vec();
+        paths.extend(kubeconfigs.map(str::to_owned));
+        let (caller, settings, hostname, certificate, is_marked) = tokio::try_join!(
+            caller.with_files(&paths),
             text_of(caller, KUBELET_CONFIG),
             text_of(caller, HOSTNAME),
             ask(caller, Query::Certificates { path: KUBELET_CERTIFICATE.to_owned() }),
             caller.exists(CONTROLLER_MANAGER_CONF),
-            caller.read(&manifest_paths),
         )?;
-        let (kubelet_conf, admin_conf, settings, hostname, certificate, is_marked, manifests) =
-            files;
+        let kubelet_conf = Kubeconfig::read(&caller, KUBELET_CONF).await?;
+        let admin_conf = Kubeconfig::read(&caller, ADMIN_CONF).await?;
+        let manifests = caller.read(&manifest_paths).await?;
         let mut pods = BTreeMap::new();
         for (component, manifest) in Component::ALL.into_iter().zip(manifests) {
             if let Some(bytes) = manifest {
-                pods.insert(component, read_pod(caller, &String::from_utf8_lossy(&bytes)).await?);
+                pods.insert(component, read_pod(&caller, &String::from_utf8_lossy(&bytes)).await?);
             }
         }
         let is_control_plane = is_marked || !pods.is_empty();
@@ -160,13 +163,13 @@ impl<'c> Observer<'c> {
 
     /// Returns the Unix time on the host.
     async fn now(&self) -> Result<i64, WorldError> {
-        let Reply::Value(time) = ask(self.caller, Query::Clock).await? else { return Ok(0) };
+        let Reply::Value(time) = ask(&self.caller, Query::Clock).await? else { return Ok(0) };
         Ok(time.as_str().and_then(|text| text.trim().parse().ok()).unwrap_or_default())
     }
 
     /// Returns the runs of a program, and the host's time to which their ages refer.
     async fn runs(&self, query: Query) -> Result<(Runs, i64), WorldError> {
-        Ok(match tokio::try_join!(ask(self.caller, query), self.now())? {
+        Ok(match tokio::try_join!(ask(&self.caller, query), self.now())? {
             (Reply::Runs(runs), now) => (*runs, now),
             (_, now) => (Runs::default(), now),
         })
@@ -174,7 +177,7 @@ impl<'c> Observer<'c> {
 
     async fn has_cni_config(&self) -> Result<bool, WorldError> {
         let query = Query::Names { path: CNI_DIR.to_owned() };
-        let Reply::Names(names) = ask(self.caller, query).await? else { return Ok(false) };
+        let Reply::Names(names) = ask(&self.caller, query).await? else { return Ok(false) };
         Ok(names.iter().any(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending))))
     }
 
@@ -192,13 +195,23 @@ impl<'c> Observer<'c> {
             return Ok(Readiness::Unknown("the node's kubeconfig names no server".to_owned()));
         };
         let query = Query::Connections { to: vec![(endpoint.host, endpoint.port)] };
-        let connection = match ask(self.caller, query).await? {
+        let connection = match ask(&self.caller, query).await? {
             Reply::Connections(mut connections) => connections.pop(),
             _ => None,
         };
         match connection {
             Some(Connection::Refused) => {
                 return Ok(Readiness::NotReady("Connection refused".to_owned()));
+            }
+            // An overloaded host can miss that short timeout, which must not look like an outage.
+            Some(Connection::Failed(why)) if self.is_control_plane => {
+                let reply = self.get(Route::Kubeconfig(ADMIN_CONF.to_owned()), "/readyz").await?;
+                let has_answered = matches!(reply, Reply::Http { .. });
+                return Ok(if has_answered {
+                    Readiness::of(&reply)
+                } else {
+                    Readiness::NotReady(why)
+                });
             }
             Some(Connection::Failed(why)) => return Ok(Readiness::NotReady(why)),
             Some(Connection::Open) if !self.is_control_plane => return Ok(Readiness::Ready),
@@ -228,7 +241,7 @@ impl<'c> Observer<'c> {
                 let reply = self.caller.answer(&Query::Http { url: url.clone() }).await?;
                 probes::verdict(&url, &reply)
             }
-            None => match ask(self.caller, Query::Unit { name: KUBELET.to_owned() }).await? {
+            None => match ask(&self.caller, Query::Unit { name: KUBELET.to_owned() }).await? {
                 Reply::Unit(unit) if unit.active == "active" => Readiness::Ready.into(),
                 Reply::Unit(_) => Readiness::NotReady("it is not running".to_owned()).into(),
                 _ => Readiness::Unknown(format!("{KUBELET} cannot be queried")).into(),
