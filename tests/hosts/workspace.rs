@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use crate::lab;
 
-/// The timeout for every command.
-const TIMEOUT: Duration = Duration::from_secs(600);
+/// The timeout for every command. The longest reboots seven machines.
+const TIMEOUT: Duration = Duration::from_secs(1200);
 
 /// The release that `Workspace::new` installs, and its directory on the hosts.
 pub const VERSION: &str = "3.6.17";

@@ -116,7 +116,7 @@ impl<'a> Planner<'a> {
                 }
                 _ => {
                     protection.before.extend(turn.drain);
-                    protection.cleanup.extend(self.delete_worker(rollout, node));
+                    protection.cleanup.extend(self.delete_node(rollout, node));
                 }
             }
             self.describe_removal(object, job, turn.disruption);
@@ -132,12 +132,18 @@ impl<'a> Planner<'a> {
             || module.any(|other| position_of_deletion(other, node).is_some())
     }
 
-    /// Deletes a worker's Node object. Its kubelet has stopped, and so cannot register it again.
-    fn delete_worker(&mut self, rollout: &Rollout, worker: &NodeHost) -> Option<Step> {
-        if worker.is_control_plane {
-            return None;
+    /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again, as it may
+    /// have since an interrupted run deleted a control plane node.
+    fn delete_node(&mut self, rollout: &Rollout, node: &NodeHost) -> Option<Step> {
+        let name = &node.name;
+        if node.is_control_plane {
+            let mut staying = rollout
+                .cluster
+                .control_planes()
+                .filter(|other| !rollout.leaving.contains(&other.name));
+            let via = staying.find(|other| Some(&other.host) == rollout.via())?;
+            return Some(node::delete(&via.host, name));
         }
-        let name = &worker.name;
         let rebuilt = rollout.joining.iter().find(|node| node.is_control_plane);
         if let Some(via) = rollout.via().or(rebuilt.map(|node| &node.host)) {
             return Some(node::delete(via, name));
