@@ -138,6 +138,10 @@ pub fn downtime(rollout: &Rollout) -> Option<String> {
     if names.is_empty() {
         return None;
     }
+    // Without the name, such clusters share one line in a pull request comment.
+    if rollout.before.voters() == 1 {
+        return Some("Unavailable while the only voting member restarts".to_owned());
+    }
     let voters = count(rollout.before.voters(), "voting member");
     let names = names.join(" or ");
     Some(format!("The cluster has {voters}, so it is unavailable while {names} restarts"))

@@ -215,11 +215,15 @@ async fn members_restart_one_at_a_time() {
     golden("running-near-expiry", &cluster.plan(&hcl(""), Goal::Converge, NOW + 300 * DAY).await);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn truncated_comment_keeps_access_downtime_and_data_loss() {
     let cluster = SimulatedCluster::of(&MEMBERS);
+    for host in &cluster.fakes {
+        let units = ["etcd-firewall.service", "etcd-snapshot.service", "etcd-snapshot.timer"];
+        host.world().units.extend(units.map(|unit| (unit.to_owned(), None)));
+    }
     let two_members = |extra: &str| hcl(extra).replace(r#", infra2 = "10.0.0.8""#, "");
-    let before = two_members("snapshots = { keep = 7 }\nclients = []");
+    let before = two_members("snapshots = { keep = 7 }\nclients = [\"10.1.0.0/16\"]");
     let made = cluster.run(&before, Goal::Converge, NOW, true).await;
     assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()));
 

@@ -1,8 +1,8 @@
 # Settings shared by all clusters. A change to this file is planned for every cluster.
 
 variable "members" {
-  type        = map(string)
-  description = "The IP address of each member, keyed by member name."
+  type        = any
+  description = "The members by name, each as an IP address or as an object of the etcd module."
 }
 
 variable "extra_args" {

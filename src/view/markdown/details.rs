@@ -11,8 +11,9 @@ use crate::wording::text::count;
 /// The fields that all offline plans share in one section.
 const OFFLINE_FIELDS: [&str; 3] = ["Offline", "Assumed", "Not checked"];
 
-/// The fields that are complete in the top table, or have a table of their own.
-const TABULATED_FIELDS: [&str; 4] = ["Downtime", "Access", "Data loss", "Order"];
+/// The fields that are complete in the top table, or have a table of their own. `Access` is
+/// repeated, because a long value cannot be copied from the top table.
+const TABULATED_FIELDS: [&str; 3] = ["Downtime", "Data loss", "Order"];
 
 /// Renders what the offline plans assume, once for all of them.
 pub fn assumptions(clusters: &[Cluster<'_>]) -> String {

@@ -50,6 +50,18 @@ pub fn escape(text: &str) -> String {
     escape_html(&out)
 }
 
+/// Like [`escape`], but lets a browser wrap long words, with a zero-width space. One such word, as
+/// an age recipient is, would otherwise push the last column of a table out of view.
+pub fn escape_wrappable(text: &str) -> String {
+    const LONGEST_WORD: usize = 32;
+    let words = text.split(' ').map(|word| {
+        let characters: Vec<char> = word.chars().collect();
+        let parts = characters.chunks(LONGEST_WORD).map(|part| escape(&String::from_iter(part)));
+        parts.collect::<Vec<_>>().join("\u{200b}")
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
 fn escape_html(text: &str) -> String {
     let text = one_line(text).replace('&', "&amp;");
     text.replace('<', "&lt;").replace('>', "&gt;").replace('@', "&#64;")

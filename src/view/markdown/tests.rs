@@ -119,8 +119,11 @@ fn warning_for_many_objects_is_shown_once() {
 fn oversized_section_lists_its_first_objects() {
     let text: String = (0..50).map(|n| format!("line {n} of a long text\n")).collect();
     let object = |n| create(&format!("host_file.f{n}"), file("h", &format!("{n} {text}")), vec![]);
-    let text = comment(&plan((0..2_000).map(object)), &[], 10_000);
-    assert!(text.chars().count() <= 10_000);
+    let plan = plan((0..2_000).map(object));
+    // Each file is an entry of the top table, which is never truncated.
+    let limit = length(&comment(&plan, &[], 0)) + 10_000;
+    let text = comment(&plan, &[], limit);
+    assert!(text.chars().count() <= limit);
     assert!(text.matches("host_file.f").count() > 100, "{text}");
     assert!(text.contains("h (ssh) · 2000 to create (names only)"), "{text}");
 }
@@ -147,6 +150,16 @@ fn first_cluster_leaves_space_for_the_last() {
     let text = render(&[named("dev", &large), named("prod", &large)], COMMENT_LIMIT);
     let (_, last) = text.split_once("Details of prod").unwrap();
     assert!(last.contains("a long line of text") && last.contains("was truncated"), "{last}");
+}
+
+#[test]
+fn long_word_cannot_push_the_access_out_of_view() {
+    let word = "w".repeat(100);
+    let text = comment(&hundred(&word), &[], usize::MAX);
+    let (top, details) = text.split_once("<details>").unwrap();
+    assert!(!top.contains(&word[..40]), "{top}");
+    assert!(top.replace('\u{200b}', "").contains(&word), "{top}");
+    assert!(details.contains(&word), "{details}");
 }
 
 #[test]

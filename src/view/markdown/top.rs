@@ -1,6 +1,6 @@
 //! The heading and the table that a reviewer reads first.
 
-use super::syntax::{cell, escape, table};
+use super::syntax::{cell, escape_wrappable, table};
 use super::{Cluster, merged_lines};
 use crate::review::{Access, Effect, grouped, no_changes_sentence, plan_counts};
 use crate::wording::text::count;
@@ -102,7 +102,7 @@ fn changes_cell(changes: &[String]) -> String {
     if changes.len() > lines.len() {
         lines.push(format!("… and {} more, in the details", changes.len() - lines.len()));
     }
-    cell(&lines)
+    lines.iter().map(|line| escape_wrappable(line)).collect::<Vec<_>>().join("<br>")
 }
 
 /// Lists the entries under a heading for each effect.
@@ -110,12 +110,14 @@ fn access_lines(entries: &[Access]) -> Vec<String> {
     let mut lines = Vec::new();
     for (effect, entries) in grouped(entries.iter().map(|entry| (entry.effect, entry))) {
         let heading = match effect {
-            Effect::Grant => "**New:**",
-            Effect::Change => "**Changed:**",
-            Effect::Revoke => "**Removed:**",
+            Effect::Grant => "**New access:**",
+            Effect::Change => "**Changed access:**",
+            Effect::Revoke => "**Less access:**",
         };
         lines.push(heading.to_owned());
-        lines.extend(entries.iter().map(|entry| format!("• {}", escape(&entry.description))));
+        lines.extend(
+            entries.iter().map(|entry| format!("• {}", escape_wrappable(&entry.description))),
+        );
     }
     lines
 }
