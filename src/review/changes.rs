@@ -164,6 +164,8 @@ pub fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
     }
     let (kind, owner) = match comparison.kind() {
         _ if !comparison.is_generated => (Other, format!("{},", addr.config())),
+        // These are the default packages, because any others are not routine.
+        "host_package" if comparison.is_new() => return Vec::new(),
         _ if is_in_snapshot_job(addr) => (Snapshots, "the snapshot job's".to_owned()),
         "pki_certificate" => (Certificates, "the certificates'".to_owned()),
         "kubelet_dropin" => (Reconfigure, "the kubelet's".to_owned()),

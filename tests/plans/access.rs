@@ -8,7 +8,7 @@ use crate::summary::{Applied, CONTROL_PLANE, ETCD, ONE_MEMBER};
 
 const UPGRADE: &str = r#"etcd_version = "3.6.17""#;
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_cannot_hide_an_access() {
     let unknown = r#"resource "terraform_data" "later" {}"#;
     let applied = Applied::new("etcd-static-pod", ETCD, "").await;
@@ -26,27 +26,27 @@ async fn inputs_cannot_hide_an_access() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn resources_cannot_hide_an_access() {
     let applied = Applied::new("etcd-static-pod", ETCD, "").await;
     let blocks = r#"
         # It has the name of a built-in module's block.
         resource "host_file" "firewall" {
-          host    = data.host.fake.infra1
+          host    = data.host.fake["infra1"]
           path    = "/root/.ssh/authorized_keys"
           content = "ssh-ed25519 AAAA eve"
         }
         resource "host_file" "cron" {
-          host    = data.host.fake.infra1
+          host    = data.host.fake["infra1"]
           path    = "/etc/cron.d/logs"
           content = sensitive("hunter2")
         }
         resource "systemd_service" "timer" {
-          host = data.host.fake.infra1
+          host = data.host.fake["infra1"]
           name = "fstrim.timer"
         }
         resource "pki_certificate" "monitoring" {
-          host        = data.host.fake.infra5
+          host        = data.host.fake["infra5"]
           ca          = module.this.ca
           profile     = "custom"
           common_name = "root"
@@ -55,8 +55,8 @@ async fn resources_cannot_hide_an_access() {
         }
         module "snapshots" {
           source     = "builtin:etcd-snapshots"
-          name       = "second"
-          host       = data.host.fake.infra0
+          name       = "events"
+          host       = data.host.fake["infra0"]
           client_url = "https://10.0.0.6:2379"
           ca_file    = "/etc/kubernetes/pki/etcd/ca.crt"
           cert_file  = "/etc/kubernetes/pki/etcd/healthcheck-client.crt"
@@ -80,7 +80,7 @@ async fn resources_cannot_hide_an_access() {
     assert!(!review.text.contains("hunter2"), "{}", review.text);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_kubernetes_setting_stands_out_among_routine_ones() {
     let applied = Applied::new("control-plane", CONTROL_PLANE, ONE_MEMBER).await;
     let inputs = r#"

@@ -126,31 +126,31 @@ fn every_input_has_a_case() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn common_inputs_of_static_pods_leave_a_trace() {
     check("etcd-static-pod", ETCD, &foreign_ca(), "etcd-common").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn common_inputs_of_services_leave_a_trace() {
     check("etcd-systemd", ETCD, &foreign_ca(), "etcd-common").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_of_static_pods_leave_a_trace() {
     check("etcd-static-pod", ETCD, "", "etcd-static-pod").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_of_services_leave_a_trace() {
     let inputs = format!("{ETCD}peer_ca_file = \"/etc/etcd/peer-ca.crt\"");
     check("etcd-systemd", &inputs, &foreign_ca(), "etcd-systemd").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_of_the_snapshot_job_leave_a_trace() {
     let inputs = r#"
-        host = data.host.fake.infra0
+        host = data.host.fake["infra0"]
         client_url = "https://10.0.0.6:2379"
         ca_file = "/pki/ca.crt"; cert_file = "/pki/tls.crt"; key_file = "/pki/tls.key"
         user = "backup"; password = "first"
@@ -158,13 +158,13 @@ async fn inputs_of_the_snapshot_job_leave_a_trace() {
     check("etcd-snapshots", inputs, "", "etcd-snapshots").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_of_the_control_plane_leave_a_trace() {
     check("control-plane", CONTROL_PLANE, ONE_MEMBER, "control-plane").await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn inputs_of_the_host_preparation_leave_a_trace() {
-    let inputs = r#"hosts = { a = data.host.fake.infra0 }; packages = ["kubelet"]"#;
+    let inputs = r#"hosts = { a = data.host.fake["infra0"] }; packages = ["kubelet"]"#;
     check("host-preparation", inputs, "", "host-preparation").await;
 }

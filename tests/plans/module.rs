@@ -131,7 +131,7 @@ fn commands_recipients_images_and_firewall_sources_are_never_folded() {
             for part in ["mirror.example.org/etcd", "10.9.0.0/16", "ssh elsewhere", RECIPIENT] {
                 assert!(plan.contains(part), "{part}: {plan}");
             }
-            assert_eq!(plan.matches("10.8.0.0/16").count(), removed, "{plan}");
+            assert_eq!(plan.matches("saddr 10.8.0.0/16").count(), removed, "{plan}");
             assert!(!plan.contains("rclone copyto"), "{plan}");
         }
         let verbose = dir.quorate(&["show", "-verbose", "p"]);

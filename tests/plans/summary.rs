@@ -46,7 +46,7 @@ pub const ETCD: &str = r#"
 /// The inputs of a control plane, which uses [`ONE_MEMBER`].
 pub const CONTROL_PLANE: &str = r#"
     etcd = module.etcd
-    hosts = data.host.fake
+    hosts = { infra3 = data.host.fake["infra3"] }
     nodes = { infra3 = "10.0.0.9" }
     control_plane_endpoint = "10.0.0.100:6443"
 "#;
@@ -102,10 +102,17 @@ impl Applied {
     /// Applies a module with these inputs, beside other blocks.
     pub async fn new(module: &'static str, inputs: &str, blocks: &str) -> Applied {
         let cluster = SimulatedCluster::of(&[MEMBERS, SPARE_HOSTS].concat());
+        for host in &cluster.fakes {
+            for name in ["etcd", "events"] {
+                let units = ["firewall.service", "snapshot.service", "snapshot.timer"];
+                host.world().units.extend(units.map(|unit| (format!("{name}-{unit}"), None)));
+            }
+        }
         let applied = Applied { cluster, module, inputs: inputs.into(), blocks: blocks.into() };
         let run = applied.cluster.run(&applied.hcl("", ""), Goal::Converge, NOW, true).await;
         let outcome = run.outcome.unwrap_or_else(|| panic!("{:#?}", run.diagnostics));
         assert!(outcome.is_complete(), "{:#?}", outcome.failed);
+        assert!(applied.review("").await.unwrap().is_no_op);
         applied
     }
 
@@ -123,6 +130,9 @@ impl Applied {
     pub async fn review(&self, inputs: &str) -> Result<Review, String> {
         let run = self.cluster.run(&self.hcl(inputs, ""), Goal::Converge, NOW, false).await;
         let planning = run.planning.as_ref().ok_or_else(|| run.messages())?;
+        if !planning.plan.unreached.is_empty() {
+            return Err(format!("{:?}", planning.plan.unreached[0].error));
+        }
         Ok(Review::of(&planning.plan))
     }
 

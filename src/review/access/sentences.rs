@@ -134,7 +134,7 @@ fn subject(comparison: &Comparison<'_>, setting: &Setting) -> (AccessKind, Strin
             (Credential, "How the snapshot job connects to etcd")
         }
         ("host_file", "content") if comparison.is_generated => {
-            return (Credential, format!("The secret in {}", own("path")));
+            return (Credential, format!("The credentials file {}", own("path")));
         }
         ("host_file" | "host_directory", _) => return (File, own("path").to_owned()),
         ("systemd_service", _) => return (Command, format!("The unit {}", own("name"))),

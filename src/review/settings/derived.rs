@@ -108,6 +108,8 @@ fn is_derived_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
                 |side: &Value| side.attr("revoked_serials").is_some_and(|list| !list.is_null());
             member.is_generated && sides.any(revokes)
         }
+        // A package reports its version once it is installed.
+        "version" if member.is_new() => setting.new.as_ref().is_some_and(Value::is_unknown),
         // The line for an upgrade covers these, unless more than the version number changes. A new
         // member may have another architecture, and the release's files name their source.
         "version" => releases(member.object).is_some(),

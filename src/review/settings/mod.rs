@@ -242,9 +242,10 @@ impl<'p> Blocks<'p> {
         if let Some(old) = previous(object) {
             return Baseline::Own(old);
         }
-        // On any other host, one more copy of a handwritten file or unit is a change of its own.
-        let host_joins = host_label(object).is_some_and(|host| self.joining_hosts.contains(&host));
-        if !is_generated && !host_joins {
+        // The instances of a block without a host, such as two CAs, are not copies of each other.
+        let Some(host) = host_label(object) else { return Baseline::Defaults };
+        // Unless the host joins, one more copy of a handwritten file or unit is a change itself.
+        if !is_generated && !self.joining_hosts.contains(&host) {
             return Baseline::Defaults;
         }
         self.existing.get(&block_of(&object.addr)).copied().unwrap_or(Baseline::Defaults)
