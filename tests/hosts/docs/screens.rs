@@ -59,7 +59,9 @@ impl Session {
     fn create_and_connect(&mut self) {
         let [_, _, apply] = [(); 3].map(|()| self.step("quick-start.md#create-a-cluster"));
         self.fits(&apply, 70, "Create an etcd 3.6.17 cluster");
-        self.shows("quick-start.md", "create", summary(&apply));
+        // Only the lab gets etcd from a mirror.
+        let mirror = Regex::new(r#"\+ etcd's binaries come from[^"]*"[^"]*"\s+"#).unwrap();
+        self.shows("quick-start.md", "create", &mirror.replace(summary(&apply), ""));
         self.reader.run("quorate etcdctl put first written");
         self.lead_from_infra0();
         let status = self.step("quick-start.md#create-a-cluster");
