@@ -267,6 +267,7 @@ read_as() (
 # Prints the user, the group and the other groups of process directory $1.
 ids_of() { sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$1/status"; }
 # Prints the config file that process directory $1 names in an argument or a variable.
+# shellcheck disable=SC2046
 config_of() {
     c=$(cat "$1/cmdline" "$1/environ" | tr '\000' '\n' | sed 's/=/\n/' |
         sed -nE '/^(--?config-file|[A-Z]+_CONFIG_FILE)$/{n;p;q;}')
