@@ -51,6 +51,9 @@ const SEEDS: Range<u64> = 30..42;
 /// a failure of that seed. Events that advance the calendar do not count.
 const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
 
+/// As much as the CLI has on its main thread. Unoptimized, the nested futures exceed the default.
+const STACK_BYTES: usize = 8 << 20;
+
 /// A portable, deterministic RNG (splitmix64).
 struct Rng(u64);
 
@@ -149,13 +152,13 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
 fn simulate_on_thread(seed: u64, events: &[u64]) -> RunResult {
     let trace = SharedTrace::default();
     let (all, shared) = (events.to_vec(), trace.clone());
-    let thread = std::thread::spawn(move || {
+    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         let runtime = runtime.enable_all().start_paused(true).build().unwrap();
         let run = async { tokio::time::timeout(TIME_LIMIT, simulate(seed, &all, shared)).await };
         runtime.block_on(run).unwrap_or_else(|_| Err("a command never finished".to_owned()))
     });
-    let outcome = thread.join().unwrap_or_else(|panic| {
+    let outcome = thread.unwrap().join().unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         Err(format!("panic | {}", text.unwrap_or_default()))
     });
