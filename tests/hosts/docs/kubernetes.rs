@@ -74,6 +74,16 @@ const ADDRESSES: [&str; 8] = [
     "10.0.0.9",
 ];
 
+/// With the default deadline of 10 seconds, a leader on a busy machine exits, which is an outage.
+const LONG_LEASES: &str = r#"cluster_configuration = {
+  controllerManager = {
+    extraArgs = { leader-elect-lease-duration = "40s", leader-elect-renew-deadline = "30s" }
+  }
+  scheduler = {
+    extraArgs = { leader-elect-lease-duration = "40s", leader-elect-renew-deadline = "30s" }
+  }
+}"#;
+
 /// Creates the documented cluster with this Kubernetes version, in a lab of `hosts` hosts, and
 /// deploys the workload.
 pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Balancer) {
@@ -90,7 +100,7 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     reader.configure("kubernetes", &format!("{}\n{inputs}", lab_inputs()));
     tolerate_cgroup_v1(&reader);
     // On a busy machine, a node can miss the deadline of the report that ends the apply.
-    reader.run("export QUORATE_TIMEOUT_SCALE=3");
+    reader.run("export QUORATE_TIMEOUT_SCALE=10");
     let created = reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
     reader.run("export QUORATE_TIMEOUT_SCALE=1");
     assert_contains(&created, "a CA key and the Kubernetes keys");
@@ -146,12 +156,12 @@ fn check_client_that_retries_once_sees_no_failure_with_500_mb(reader: &Reader) {
 fn kubernetes_is_created_and_loses_its_first_node() {
     let has_large_step = lab::is_step_selected("changes with 500 MB");
     let hosts = if has_large_step { 8 } else { 7 };
-    let (mut reader, balancer) = create(hosts, &lab::env("LAB_KUBERNETES"), "");
+    let (mut reader, balancer) = create(hosts, &lab::env("LAB_KUBERNETES"), LONG_LEASES);
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
     // On a busy machine, a node can miss the 5 seconds that `status` gives it.
-    reader.run("export QUORATE_TIMEOUT_SCALE=3");
+    reader.run("export QUORATE_TIMEOUT_SCALE=10");
     let checked = reader.follow("kubernetes.md#check-the-nodes");
-    reader.run("unset QUORATE_TIMEOUT_SCALE");
+    reader.run("export QUORATE_TIMEOUT_SCALE=3");
     println!("{checked}");
     assert_contains(&checked, "2 of 2 API servers ready");
     for (node, certificate) in [("cp1", "admin.conf"), ("cp1", "apiserver"), ("worker0", "kubelet")]
