@@ -12,6 +12,19 @@ use tonic::Code;
 
 use super::{Inner, Simulation};
 
+/// The users that have the role `root`.
+#[derive(Clone, Default)]
+pub(super) struct RootUsers {
+    names: BTreeSet<String>,
+    prefixes: BTreeSet<String>,
+}
+
+impl RootUsers {
+    fn contains(&self, user: &str) -> bool {
+        self.names.contains(user) || self.prefixes.iter().any(|prefix| user.starts_with(prefix))
+    }
+}
+
 impl Simulation {
     /// Simulates `etcdctl auth enable`. Snapshots have no content, so a restore keeps all users.
     pub fn enable_auth(&self) {
@@ -20,14 +33,23 @@ impl Simulation {
 
     /// Simulates `etcdctl user add` and `etcdctl user grant-role USER root`.
     pub fn grant_root(&self, user: &str) {
-        self.inner().root_users.iter_mut().for_each(|all| all.extend([user.to_owned()]));
+        if let Some(users) = &mut self.inner().root_users {
+            users.names.insert(user.to_owned());
+        }
+    }
+
+    /// Does what [`Self::grant_root`] does for every name that starts with `prefix`.
+    pub fn grant_root_by_prefix(&self, prefix: &str) {
+        if let Some(users) = &mut self.inner().root_users {
+            users.prefixes.insert(prefix.to_owned());
+        }
     }
 }
 
 impl Inner {
     /// Returns the denial of a request with this client certificate, if the member denies it.
     pub(super) fn denial(&self, endpoint: &str, cert: &str, rpc: &Rpc) -> Option<Reply> {
-        let users: &BTreeSet<String> = self.root_users.as_ref()?;
+        let users = self.root_users.as_ref()?;
         let (process, _) = self.at(endpoint)?;
         let user = certificate_user(cert).unwrap_or_default();
         // A read waits for quorum before it checks permissions.

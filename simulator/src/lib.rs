@@ -118,7 +118,7 @@ struct Inner {
     rebootstrapped: BTreeSet<String>,
     locked_out_together: BTreeSet<String>,
     /// The users with the role `root`, if authentication is enabled.
-    root_users: Option<BTreeSet<String>>,
+    root_users: Option<auth::RootUsers>,
     clocks: Clocks,
     writes: u64,
     deleted_in_use: BTreeSet<String>,

@@ -178,13 +178,9 @@ impl Run {
         self.edit_and_apply(rng).await?;
         self.log("etcdctl user grant-role");
         self.simulation.grant_root("kube-etcd-healthcheck-client");
-        // Cover every name that later edits can give a member, with the suffixes `b` and `x`.
-        let mut names: Vec<String> = (0..HOSTS).map(|host| format!("m{host}")).collect();
-        for _ in 0..7 {
-            names.iter().for_each(|name| self.simulation.grant_root(name));
-            names =
-                names.iter().flat_map(|name| [format!("{name}b"), format!("{name}x")]).collect();
-        }
+        // As docs/authentication.md asks, a member's user exists before the member does. All names
+        // have this prefix, including those that a refusal advises.
+        self.simulation.grant_root_by_prefix("m");
         Ok(())
     }
 

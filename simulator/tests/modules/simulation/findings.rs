@@ -1,10 +1,11 @@
 //! Runs the checks of `status`, and follows their advice.
 
-use quorate_engine::advice::{AdvisedCommand, Argument, Quorate};
+use quorate_engine::advice::{AdvisedCommand, Argument, Help, Quorate};
+use quorate_engine::diag::Diagnostic;
 use quorate_operations::health::checks::Finding;
 use quorate_operations::health::report::{Request, report};
 
-use super::run::Run;
+use super::run::{ApplyResult, ApplyStatus, Run};
 use crate::hosts::member_hosts;
 
 /// Returns the ID in a command that removes a member with etcdctl.
@@ -40,6 +41,20 @@ impl Run {
         findings
             .first()
             .map_or(Ok(()), |of| Err(format!("the advice of a finding does not help | {of:?}")))
+    }
+
+    /// Runs `status` if a failed apply advises it and no other step. Returns the finding of a split
+    /// brain, which no repetition of the apply would resolve.
+    pub async fn split_brain_behind(&self, result: &ApplyResult) -> Option<Diagnostic> {
+        if result.status != ApplyStatus::Partial || result.next().is_some() {
+            return None;
+        }
+        let advice = result.diagnostics.iter().filter_map(|diagnostic| diagnostic.help.as_ref());
+        if !advice.flat_map(Help::commands).any(|command| command.subcommand == Quorate::Status) {
+            return None;
+        }
+        let mut findings = self.findings().await.into_iter();
+        Some(findings.find(|finding| finding.name == "split_brain")?.diagnostic)
     }
 
     pub async fn findings(&self) -> Vec<Finding> {

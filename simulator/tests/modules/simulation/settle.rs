@@ -53,7 +53,10 @@ impl Run {
             let (desired, options) = remediation.first.last().cloned().unwrap_or_else(last);
             let is_all = options == PlanOptions::default();
             self.desired = desired;
-            let result = self.apply(options, FOREVER).await?;
+            let mut result = self.apply(options, FOREVER).await?;
+            if let Some(finding) = self.split_brain_behind(&result).await {
+                result.diagnostics.push(finding.next(NextStep::Restore));
+            }
             let running = self.simulation.running().len();
             tries += usize::from(running <= most);
             most = most.max(running);
