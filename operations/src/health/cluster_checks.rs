@@ -324,7 +324,7 @@ pub(super) fn missing_members(cluster: &ClusterStatus, hosts: &[MemberHost]) -> 
     let member_hosts = member_hosts
         .filter(|host| matches!(host.standing(id), Standing::Current | Standing::Unknown));
     // A renamed member that keeps its existing configuration could also be any of them.
-    if member_hosts.clone().any(|host| !host.peers.contains(&host.name)) {
+    if member_hosts.clone().any(|host| !host.is_learner && !host.peers.contains(&host.name)) {
         return Vec::new();
     }
     // The record of a member that the last apply skipped may still name a removed peer.

@@ -113,11 +113,10 @@ pub(super) fn quorum_lost(view: &View<'_>) -> Vec<Problem> {
 /// are unreachable or known not to serve that the rest is no majority. Failed queries prove
 /// nothing, and neither does a network that reaches no host.
 fn outage(view: &View<'_>, witness: &MemberHost) -> Option<Problem> {
-    let is_configured = |member: &MemberHost| member.peers.contains(&member.name);
     let members: Vec<&MemberHost> = view
         .hosts
         .iter()
-        .filter(|member| member.is_peer_of(witness) && is_configured(member))
+        .filter(|member| member.is_peer_of(witness) && !member.is_learner)
         .collect();
     if members.iter().any(|member| view.is_serving(member)) {
         return None;

@@ -146,6 +146,15 @@ async fn plan_and_status_print_the_commands_for_the_user_of_a_learner() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn learner_does_not_hide_a_missing_voter() {
+    let site = Site::new();
+    converge(&site, &hcl(&WITH_LEARNER, "")).await;
+    site.simulation.remove_by_hand(NAMES[2]);
+    let findings = status(&site.bench, &*site.bench.hosts).await.findings;
+    assert!(findings.iter().any(|finding| finding.name == "member_missing"), "{findings:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn restore_refuses_to_change_the_peer_cas() {
     let with = |more: &str| with_systemd(&hcl(&[""; 3], more));
     let two = format!("{PEER_CA}peer_certificate_authorities = [\"etcd-peer-ca\", \"next\"]");

@@ -21,7 +21,7 @@ use crate::etcd::runner::systemd::{self, Certificates};
 use crate::etcd::runner::{self, RunnerKind};
 use crate::etcd::spec::flags::{POD_NAME, host_of};
 use crate::etcd::spec::listeners::Listener;
-use crate::etcd::spec::member::{Inputs, Lifecycle};
+use crate::etcd::spec::member::{Inputs, Lifecycle, is_learner};
 use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
@@ -54,7 +54,10 @@ pub struct MemberHost {
     pub name: String,
     /// What the state knows about the member's identity.
     pub identity: MemberIdentity,
-    /// The names of all configured members of its cluster, as of the last apply.
+    /// True if the state records the member as a permanent learner.
+    pub is_learner: bool,
+    /// The names of all configured voters of its cluster, as of the last apply. A renamed voter in
+    /// `keep_existing_config` is listed under its new name, but still has its previous `name`.
     pub peers: BTreeSet<String>,
     /// The member's client URL, or `None` if it must be discovered on the host.
     pub endpoint: Option<String>,
@@ -133,6 +136,7 @@ impl MemberHost {
             is_on_directory_host: files::is_on_directory_host(member),
             user: systemd::user_of(member).filter(|user| user != "root" && user != "0"),
             identity: probe::identity(member),
+            is_learner: is_learner(member),
             peers: attrs::text_map(member, Names::<Inputs>::cluster).into_keys().collect(),
             endpoint: probe::client_url(member),
             credentials,
@@ -167,6 +171,7 @@ impl MemberHost {
             user: None,
             next_user: None,
             snapshot_dir: None,
+            is_learner: false,
             peers: BTreeSet::new(),
             endpoint: None,
             metrics: None,

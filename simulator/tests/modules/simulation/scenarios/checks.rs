@@ -137,6 +137,38 @@ async fn outage_is_stated_with_both_remedies() {
     .await;
 }
 
+/// The member's name is not among the configured ones, so it was mistaken for a learner.
+#[tokio::test(start_paused = true)]
+async fn renamed_member_that_keeps_its_configuration_proves_quorum() {
+    scenario(1, |run| {
+        Box::pin(async move {
+            run.desired.members = [("m0x".to_owned(), placement(0))].into();
+            run.desired.keep_existing_config = ["m0x".to_owned()].into();
+            run.converge().await?;
+            assert_eq!(run.simulation.voters(), ["m0"]);
+            assert_findings(run, &[]).await;
+            Ok(())
+        })
+    })
+    .await;
+}
+
+/// Expired certificates hide the second cluster until the renewal's health check.
+#[tokio::test(start_paused = true)]
+async fn split_brain_that_a_renewal_reveals_is_resolved_as_status_advises() {
+    systemd(|run| {
+        Box::pin(async move {
+            run.advance_days(400).await;
+            run.bootstrap_by_hand(2);
+            let renewed = run.apply(Goal::RenewOnly.into(), FOREVER).await?;
+            let finding = run.split_brain_behind(&renewed).await;
+            assert!(finding.is_some(), "{}", text(&renewed.diagnostics));
+            run.converge().await
+        })
+    })
+    .await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn members_without_data_on_reachable_hosts_get_one_account() {
     systemd(|run| {
