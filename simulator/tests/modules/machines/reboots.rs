@@ -125,3 +125,17 @@ async fn drain_is_skipped_only_if_the_api_is_known_to_stay_down() {
         assert_eq!(descriptions(plan.disruptions()).last().unwrap(), expected);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn broken_worker_must_recover_and_then_takes_the_pods_of_the_next() {
+    let cluster = Cluster::running().await;
+    cluster.host("worker1").unit("kubelet.service", "failed", "enabled", &[]);
+    let workers = || reboot(&["worker0", "worker1"]);
+    let expected = [
+        "worker1 reboots without a drain: the node is lost",
+        "worker0 is drained (1 pod) and reboots",
+    ];
+    assert_eq!(descriptions(cluster.plan(workers()).await.unwrap().disruptions()), expected);
+    assert_fails(cluster.roll(workers()).await, &["stopped at worker1"]);
+    assert_eq!(cluster.reboots(), [0, 0, 0, 0, 1]);
+}

@@ -1,6 +1,7 @@
 //! Changes of the container runtime, and of the kubelet of a member.
 
 use quorate_engine::scope::Goal;
+use quorate_engine::world::{Requirement, StartRequirement};
 use quorate_transport::fake::HostFault;
 
 use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails, descriptions, with_runtime};
@@ -59,4 +60,27 @@ async fn failed_change_of_a_members_kubelet_is_rolled_back() {
     let outcome = format!("{outcome:?}");
     assert!(outcome.contains("was rolled back"), "{outcome}");
     assert!(files() == before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn runtime_must_keep_the_cgroup_driver_of_the_kubelet() {
+    let cluster = Cluster::running().await;
+    let driver = Requirement::Start(StartRequirement::RuntimeDriver("systemd".to_owned()));
+    cluster.host("cp0").world().unmet.insert(driver, "its driver is cgroupfs");
+    assert_fails(cluster.apply(&with_runtime("new")).await, &["its driver is cgroupfs"]);
+    cluster.host("cp0").world().unmet.clear();
+    cluster.assert_runtimes_have("old");
+}
+
+#[tokio::test(start_paused = true)]
+async fn runtime_package_reaches_no_other_host_after_a_failure() {
+    let with_version = |version: &str, runtime: &str| {
+        let versions = format!("package_versions = {{ containerd = {version:?} }}");
+        let inputs = format!("packages = [\"containerd\"]\n{versions}\nruntime =");
+        with_runtime(runtime).replace("runtime =", &inputs)
+    };
+    let cluster = Cluster::create(&with_version("1.7", "old")).await;
+    assert_eq!(cluster.bench.plan(&with_version("2.0", "old")).await.disruptions.len(), 4);
+    assert_fails(cluster.apply(&with_version("2.0", "broken")).await, &["the unit failed"]);
+    assert_eq!(cluster.on_all(|world| !world.done.is_empty()), [false, true, false, false, false]);
 }
