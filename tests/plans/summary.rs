@@ -22,13 +22,13 @@ const COMMON: &str = r#"
       alice = "age1aliceqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq"
       eve   = "age1eveqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq"
       s3    = { bucket = "backups", prefix = "prod", recipients = [local.alice] }
-      jumps = { for name, host in data.host.fake : name => merge(host, { port = 2222 }) }
     }
     data "host" "fake" {
       for_each  = merge(local.three, local.spare)
       name      = each.key
       transport = "fake"
       address   = each.value
+      port      = local.ssh_port
     }
 "#;
 
@@ -117,8 +117,11 @@ impl Applied {
     }
 
     fn hcl(&self, inputs: &str, blocks: &str) -> String {
-        let inputs: BTreeMap<_, _> = arguments(&self.inputs).chain(arguments(inputs)).collect();
+        let mut inputs: BTreeMap<_, _> = arguments(&self.inputs).chain(arguments(inputs)).collect();
         let mut hcl = format!("{COMMON}{}\n{blocks}\n", self.blocks);
+        // This argument of a case is no input: it changes the hosts that the module gets.
+        let ssh_port = inputs.remove("ssh_port").unwrap_or("null");
+        hcl += &format!("locals {{ ssh_port = {ssh_port} }}\n");
         hcl += &format!("module \"this\" {{\nsource = \"builtin:{}\"\n", self.module);
         for (name, expression) in inputs {
             hcl += &format!("{name} = {expression}\n");

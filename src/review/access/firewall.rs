@@ -11,7 +11,7 @@ use super::AccessKind::Firewall;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Comparison, previous, text};
 
-/// A source, and the ports to which it may connect.
+/// A source, and a port to which it may connect.
 type Rule<'v> = (&'v str, &'v str);
 
 /// Compares the rules that `modules/etcd-common/firewall.hcl` generates.
@@ -40,12 +40,12 @@ pub fn access(plan: &Plan, file: &Comparison<'_>) -> Vec<Access> {
     let Some(old) = client_rules(before, old_members) else { return hidden() };
 
     let mut all = Vec::new();
-    for (source, ports) in new.difference(&old) {
+    for (source, port) in new.difference(&old) {
         let remark = if source.ends_with("/0") { " (every address)" } else { "" };
-        all.push(Access::grant(Firewall, format!("{source}{remark} can connect to port {ports}")));
+        all.push(Access::grant(Firewall, format!("{source}{remark} can connect to port {port}")));
     }
-    for (source, ports) in old.difference(&new) {
-        let description = format!("The firewall loses its rule for {source} on port {ports}");
+    for (source, port) in old.difference(&new) {
+        let description = format!("The firewall loses its rule for {source} on port {port}");
         all.push(Access::revoke(Firewall, description));
     }
     all
@@ -62,11 +62,12 @@ fn client_rules<'v>(
         own.extend(text(member, "peer_address"));
     }
     let rules = text(file, "content")?.lines().filter_map(parse_rule);
+    let rules = rules.flat_map(|(source, ports)| ports.split(", ").map(move |port| (source, port)));
     Some(rules.filter(|(source, _)| !own.contains(source)).collect())
 }
 
-/// Parses `tcp dport { 2379 } ip saddr 10.0.0.0/8 accept`.
-fn parse_rule(line: &str) -> Option<Rule<'_>> {
+/// Parses `tcp dport { 2379 } ip saddr 10.0.0.0/8 accept` into its source and ports.
+fn parse_rule(line: &str) -> Option<(&str, &str)> {
     let (ports, rest) = line.trim().strip_prefix("tcp dport { ")?.split_once(" } ")?;
     let (_, source) = rest.strip_suffix(" accept")?.split_once(" saddr ")?;
     Some((source, ports))

@@ -48,7 +48,7 @@ fn arrival_or_departure(object: &PlannedObject) -> Option<((Effect, &'static str
     let is_worker = attributes.attr("control_plane").and_then(Value::as_bool) == Some(false);
     let lead = match (effect, is_member(&object.addr)) {
         (Effect::Grant, true) => "All data is stored on",
-        (_, true) => "New data no longer reaches",
+        (_, true) => "etcd stops replicating to",
         (Effect::Grant, false) if is_worker => "Pods and their Secrets can be placed on",
         (Effect::Grant, false) => "The keys of Kubernetes are stored on",
         (_, false) => "Kubernetes no longer runs on",

@@ -70,7 +70,7 @@ fn revocations(plan: &Plan, revoked: &[&str], restored: &[&str]) -> Vec<Access> 
         ));
     }
     for serial in revoked {
-        all.push(Access::revoke(Revocation, format!("etcd rejects the {}", named(serial))));
+        all.push(Access::revoke(Revocation, format!("The {} is revoked", named(serial))));
     }
     all
 }
