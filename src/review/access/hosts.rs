@@ -19,7 +19,8 @@ pub fn access(plan: &Plan) -> Vec<Access> {
     let is_first_plan = known.is_empty();
     let mut lines = Vec::new();
     for object in objects.clone().filter(|object| is_member_or_node(object)) {
-        lines.extend(arrival_or_departure(object));
+        let Some(line) = arrival_or_departure(object) else { continue };
+        lines.push(line);
         known.extend(object.change.after().into_iter().flat_map(connections));
     }
     // A host's name is free to choose, so a new machine can have the name of a trusted one.
