@@ -142,6 +142,12 @@ async fn inputs_of_static_pods_leave_a_trace() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn inputs_that_exclude_revocations_leave_a_trace() {
+    let inputs = format!("{ETCD}revoked_serials = []; etcd_version = null");
+    check("etcd-static-pod", &inputs, "", "without-revocations").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn inputs_of_services_leave_a_trace() {
     let inputs = format!("{ETCD}peer_ca_file = \"/etc/etcd/peer-ca.crt\"");
     check("etcd-systemd", &inputs, &foreign_ca(), "etcd-systemd").await;
