@@ -27,6 +27,17 @@ async fn inputs_cannot_hide_an_access() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn renamed_member_keeps_its_reviewed_settings() {
+    let applied = Applied::new("etcd-static-pod", ETCD, "").await;
+    let inputs = r#"
+        members = { infra0 = "10.0.0.6", renamed = "10.0.0.7", infra2 = "10.0.0.8" }
+        hosts = merge(data.host.fake, { renamed = data.host.fake["infra1"] })"#;
+    let review = applied.review(inputs).await.unwrap();
+    assert!(review.text.contains("renamed"), "{}", review.text);
+    assert!(!review.text.contains("age1alice"), "{}", review.text);
+}
+
+#[tokio::test(start_paused = true)]
 async fn resources_cannot_hide_an_access() {
     let applied = Applied::new("etcd-static-pod", ETCD, "").await;
     let blocks = r#"

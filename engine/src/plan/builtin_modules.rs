@@ -45,13 +45,14 @@ fn is_builtin(config: &Config, addr: &InstanceAddr) -> bool {
 }
 
 /// Returns the values that were reviewed when the changed objects were last applied. A new object
-/// is compared with the other instances of its block, so their values are included.
+/// is compared with the other instances of its block, so their values are included. `state` has
+/// the renamed objects at their new addresses.
 pub fn previous_values(plan: &Plan, state: &State) -> BTreeMap<InstanceAddr, BTreeMap<Text, Json>> {
     let mut previous = BTreeMap::new();
     let blocks: BTreeSet<_> = plan.builtin.keys().map(InstanceAddr::config).collect();
     for object in plan.objects.iter().filter(|object| blocks.contains(&object.addr.config())) {
         let addr = &object.addr;
-        if let Some(stored) = state.objects.get(object.moved_from.as_ref().unwrap_or(addr))
+        if let Some(stored) = state.objects.get(addr)
             && !stored.reviewed.is_empty()
         {
             previous.insert(addr.clone(), stored.reviewed.clone());
