@@ -64,9 +64,12 @@ impl Secrets {
         Secrets(found)
     }
 
-    /// Replaces each secret in a message.
+    /// Replaces each secret in a message, and the value of each secret option `name=value`.
     pub fn redact(&self, text: &str) -> String {
-        self.0.iter().fold(text.to_owned(), |text, secret| match secret.len() {
+        let options = self.0.iter().filter_map(|secret| secret.split_once('='));
+        let values = options.map(|(_, value)| value).filter(|value| !value.is_empty());
+        let secrets = self.0.iter().map(String::as_str).chain(values);
+        secrets.fold(text.to_owned(), |text, secret| match secret.len() {
             MIN_UNQUOTED_LEN.. => text.replace(secret, REDACTED),
             _ => ['`', '"'].iter().fold(text, |text, quote| {
                 text.replace(&format!("{quote}{secret}{quote}"), REDACTED)
@@ -101,4 +104,15 @@ fn collect(value: &Value, is_inside_secret: bool, found: &mut Vec<String>) {
         found.extend(forms.map(str::to_owned));
     }
     value.parts().for_each(|part| collect(part, is_secret, found));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn value_of_an_option_in_a_secret_list_is_redacted() {
+        let secrets = Secrets::of(&Value::from("jwt,priv-key=/etc/k,ttl=5m").sensitive_if(true));
+        assert_eq!(secrets.redact("It refers to /etc/k."), "It refers to (sensitive value).");
+    }
 }
