@@ -148,6 +148,7 @@ impl Directory {
             Query::Facts
             | Query::Certificates { .. }
             | Query::KubeadmVersion
+            | Query::KubeletVersion
             | Query::KubeadmDryRun { .. }
             | Query::Listing { .. }
             | Query::Unit { .. }

@@ -284,6 +284,7 @@ impl Fake {
             | Query::ProcessSettings { .. }
             | Query::Usage { .. }
             | Query::KubeadmVersion
+            | Query::KubeletVersion
             | Query::KubeadmDryRun { .. } => Ok(Reply::Absent),
             Query::Runs { .. } => {
                 Ok(world.runs.clone().map_or(Reply::Absent, |runs| Reply::Runs(Box::new(runs))))

@@ -32,11 +32,13 @@ impl Coordinator<'_> {
         let action = self.action(job, index);
         self.run.events.emit(Event::Started { addr: addr.clone(), action });
         self.in_flight.insert(index, InFlight { job, started: Instant::now() });
+        let mut protections = self.sources[index].protections.iter();
         let task = Task {
             index,
             addr,
             reader: self.sources[index].reader.clone(),
             machines: self.run.inputs.registry.machines.clone(),
+            advice: protections.find_map(|protection| protection.advice.clone()),
             world: self.run.world.clone(),
             env: self.run.env.clone(),
             events: self.run.events.clone(),

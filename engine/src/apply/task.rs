@@ -7,7 +7,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::wait::{Progress, Wait, WaitError, title};
 use super::{Stop, batch};
 use crate::addr::InstanceAddr;
-use crate::advice::{Quorate, Scope, help};
+use crate::advice::{Help, Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
 use crate::event::{Event, Events};
@@ -118,6 +118,8 @@ pub(super) struct Task {
     pub reader: Option<Reader>,
     /// Evaluates the waits that protect the machine.
     pub machines: Option<Arc<dyn Machines>>,
+    /// See [`crate::provider::machines::Protection::advice`].
+    pub advice: Option<Help>,
     pub world: Arc<dyn Act>,
     pub env: Arc<dyn Env>,
     pub events: Arc<dyn Events>,
@@ -147,13 +149,19 @@ impl Task {
             Work::Read { data, configured } => self.read(&*data, configured).await.map(Some),
         };
         let result = result.map_err(|diagnostic| Failure {
-            diagnostic: Box::new(diagnostic),
+            diagnostic: Box::new(self.with_advice(diagnostic)),
             touched: self.touched,
             // The journal counts a whole batch as started, but a batch ends at its failed step.
             begun: self.begun.min(self.done + 1),
             done: self.done,
         });
         Done { index: self.index, result }
+    }
+
+    fn with_advice(&self, mut failure: Diagnostic) -> Diagnostic {
+        let Some(advice) = self.advice.clone() else { return failure };
+        let about_step = failure.help.take().filter(|help| !help.is_empty());
+        failure.help(Help::join(about_step.into_iter().chain([advice]), "\n"))
     }
 
     /// Performs the local computations, such as generating a key, runs the steps with their results

@@ -299,6 +299,8 @@ pub enum Query {
     /// The version of the installed kubeadm. [`Reply::Value`] with text such as `v1.34.3`, or
     /// `Absent` if it does not run.
     KubeadmVersion,
+    /// Like [`Query::KubeadmVersion`], for the kubelet on the `PATH`.
+    KubeletVersion,
     /// What the installed kubeadm generates from a configuration, in a dry run that leaves nothing
     /// behind. [`Reply::Value`] with YAML documents: the configuration with its defaults, the
     /// static pods and the `KubeletConfiguration`. [`Reply::Failed`] with kubeadm's error if it

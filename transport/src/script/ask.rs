@@ -58,6 +58,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
                 commands.push(format!("certificates {index} {}", word(path)));
             }
             Query::KubeadmVersion => commands.push(format!("kubeadm_version {index}")),
+            Query::KubeletVersion => commands.push(format!("kubelet_version {index}")),
             Query::KubeadmDryRun { config } => {
                 commands.push(format!("kubeadm_dry_run {index} {}", sh::quote(config)));
             }
@@ -480,6 +481,7 @@ impl<'a> ScriptOutput<'a> {
                 .map_or(Reply::Absent, Reply::Disk)),
             Query::Certificates { .. }
             | Query::KubeadmVersion
+            | Query::KubeletVersion
             | Query::OtherOwner { .. }
             | Query::SshClient
             | Query::Clock

@@ -183,6 +183,11 @@ kubeadm_version() {
     has_kubeadm && a=$(timeout $((20 * SCALE)) kubeadm version -o short 2>/dev/null </dev/null) || return 0
     printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
+kubelet_version() {
+    a=$(command -v kubelet) && resolve "$a" >/dev/null || return 0
+    a=$(timeout $((20 * SCALE)) kubelet --version 2>/dev/null </dev/null) || return 0
+    printf 'v %s %s\n' "$1" "$(printf %s "${a##* }" | base64 -w 0)"
+}
 # Prints what kubeadm generates from configuration $2. A dry run writes its files only below the
 # directory in the variable, which is in memory and is removed afterward.
 kubeadm_dry_run() (

@@ -30,6 +30,15 @@ pub struct Disruption {
 pub enum MachineAction {
     /// These programs restart, such as `kubelet`.
     Restart(Vec<String>),
+    /// These programs restart with another version.
+    Upgrade {
+        /// The control plane components, or `kubelet`.
+        programs: Vec<String>,
+        /// The version that they have, such as `1.33.4`.
+        from: String,
+        /// The version that they get.
+        to: String,
+    },
     /// The machine reboots.
     Reboot,
     /// The node leaves its cluster.
@@ -95,6 +104,9 @@ impl Disruption {
         let name = &self.name;
         let action = match &self.action {
             MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
+            MachineAction::Upgrade { programs, from, to } => {
+                format!("upgrades {} from {from} to {to}", programs.join(", "))
+            }
             MachineAction::Reboot => "reboots".to_owned(),
             MachineAction::Remove => "leaves".to_owned(),
         };

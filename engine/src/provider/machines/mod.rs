@@ -14,6 +14,7 @@ use super::host_checks::StoredObjects;
 use super::scheduled_plan::Job;
 use super::{Planned, Rollback, WaitStatus};
 use crate::addr::{ConfigAddr, InstanceAddr};
+use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::value::Value;
 use crate::world::{Host, Look, Reply, Step};
@@ -115,6 +116,8 @@ pub struct Protection {
     pub cleanup: Vec<Step>,
     /// The steps that undo the change, if it or a check fails.
     pub rollback: Option<Vec<Step>>,
+    /// How to go on if the job fails. It follows the advice about the failed step.
+    pub advice: Option<Help>,
 }
 
 impl Protection {

@@ -1,5 +1,5 @@
-//! The rolling procedure for a node. A reboot, a restart, a removal, and a change of the runtime or
-//! the kubelet all take their steps from [`Rollout::turn`]:
+//! The rolling procedure for a node. A reboot, a restart, an upgrade, a removal, and a change of
+//! the runtime or the kubelet all take their steps from [`Rollout::turn`]:
 //!
 //! 1. If its API server stops, wait until another one is ready.
 //! 2. If its pods stop, drain it.
@@ -19,6 +19,7 @@ use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDra
 use quorate_engine::world::{Host, Reply, Step};
 
 use self::survey::{ApiServer, CONTROL_PLANE_TAINT};
+use super::declared::release_of;
 use super::drain::cordon::{Cordon, Ready, Scheduling};
 use super::health::{Part, Parts, gate};
 use super::node::API_SERVER;
@@ -78,6 +79,13 @@ impl Rollout {
             // Containers outlive a restart of the kubelet and of the runtime.
             MachineAction::Restart(programs) => {
                 (false, programs.iter().any(|program| program == API_SERVER))
+            }
+            MachineAction::Upgrade { programs, from, to } => {
+                let has = |name: &str| programs.iter().any(|program| program == name);
+                // A kubelet must not take over the pods of another minor version.
+                // (kubernetes.io: "Version Skew Policy")
+                let minor = |version: &str| release_of(version).ok().map(|release| release.minor());
+                (has("kubelet") && minor(from) != minor(to), has(API_SERVER))
             }
             MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
         };
