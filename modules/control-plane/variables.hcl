@@ -59,7 +59,23 @@ variable "hosts" {
 variable "kubernetes_version" {
   type        = string
   default     = null
-  description = "The Kubernetes version of a new cluster. Defaults to the version of kubeadm. Quorate upgrades nothing, and a plan warns while this is ahead of the cluster."
+  description = "The Kubernetes release, such as 1.34.3. Quorate installs its kubeadm, kubelet and kubectl on all nodes, and raising it upgrades the cluster. If null, you install and upgrade them."
+
+  validation {
+    condition     = var.kubernetes_version == null ? true : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
+    error_message = "kubernetes_version must be an exact release, such as 1.34.3."
+  }
+}
+
+variable "kubernetes_mirror" {
+  type        = string
+  default     = null
+  description = "A base URL or a local directory to fetch kubernetes_version from instead of dl.k8s.io. It contains vVERSION/bin/linux/ARCH/kubeadm beside kubeadm.sha256, and likewise kubelet and kubectl."
+
+  validation {
+    condition     = var.kubernetes_mirror == null || var.kubernetes_version != null
+    error_message = "kubernetes_mirror requires kubernetes_version."
+  }
 }
 
 variable "cri_socket" {

@@ -26,6 +26,7 @@ pub mod lint;
 pub mod modules;
 pub mod pki;
 pub mod registry;
+pub mod release;
 pub mod releases;
 mod rules;
 pub mod seal;

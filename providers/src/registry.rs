@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use quorate_engine::provider::Registry;
 
-use crate::etcd::release::EtcdReleaseData;
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
 use crate::host;
@@ -13,6 +12,7 @@ use crate::kubeadm::{
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
+use crate::release::{Product, ReleaseData};
 
 /// Lists every resource type and data source type, with the verifier. Commands use
 /// `quorate_operations::registry`, which adds the checks that query hosts.
@@ -20,7 +20,8 @@ pub fn resource_types() -> Registry {
     let mut registry = Registry::default();
     registry
         .data_source(Arc::new(host::data::HostData))
-        .data_source(Arc::new(EtcdReleaseData::default()))
+        .data_source(Arc::new(ReleaseData::new(Product::Etcd, Arc::default())))
+        .data_source(Arc::new(ReleaseData::new(Product::Kubernetes, Arc::default())))
         .resource(Arc::new(host::file::HostFile))
         .resource(Arc::new(host::directory::HostDirectory))
         .resource(Arc::new(host::kernel::HostKernel))

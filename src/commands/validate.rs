@@ -65,6 +65,8 @@ fn check(context: &mut Context, args: &VariableArgs) -> Result<(), Stop> {
         &mut context.diagnostics,
     )?;
     let mut inputs = offline_inputs(context, config, variables)?;
-    inputs.registry.data_source(Arc::new(releases::locked(&context.environment)));
+    for locked in releases::locked(&context.environment) {
+        inputs.registry.data_source(Arc::new(locked));
+    }
     Ok(validate(&inputs, &mut context.diagnostics)?)
 }

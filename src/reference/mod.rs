@@ -28,9 +28,10 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 20] = examples![
+const EXAMPLES: [(&str, &str); 21] = examples![
     "data.etcd_release",
     "data.host",
+    "data.kubernetes_release",
     "etcd_cluster",
     "etcd_service",
     "etcd_static_pod",

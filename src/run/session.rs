@@ -27,9 +27,9 @@ use quorate_engine::state::{Backend, Holder, LockedState, Overwrite, State, Stat
 use quorate_engine::value::{Text, Value};
 use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::restore;
-use quorate_providers::etcd::release::{EtcdReleaseData, ReleaseStore};
 use quorate_providers::modules::builtin_modules;
 use quorate_providers::pki::{PkiCertificate, Signers, dropped_serials, unknown_serials};
+use quorate_providers::release::{Product, ReleaseData, ReleaseStore};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::login::Login;
@@ -59,7 +59,7 @@ pub struct Session {
     pub disk: Arc<DiskFiles>,
     /// The connections to the hosts.
     pub hosts: Arc<Hosts>,
-    /// The etcd releases on this machine.
+    /// The releases on this machine.
     pub releases: Arc<ReleaseStore>,
     /// The sign commands of the working directory.
     signers: Arc<Signers>,
@@ -313,7 +313,9 @@ impl Session {
         let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
         let releases = Arc::new(store);
         let mut registry = registry();
-        registry.data_source(Arc::new(EtcdReleaseData(releases.clone())));
+        for product in Product::ALL {
+            registry.data_source(Arc::new(ReleaseData::new(product, releases.clone())));
+        }
         let signers = signers::declared_in(&config.settings, &context.environment);
         registry.resource(Arc::new(PkiCertificate { signers: signers.clone() }));
         let inputs = Inputs { config, variables, registry, files, now };

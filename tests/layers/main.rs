@@ -20,13 +20,14 @@ fn engine_stages_import_only_earlier_ones() {
 #[test]
 fn providers_import_only_lower_layers() {
     let layers = "advice builtin_block lint releases rules seal units attrs import_id backend tls \
-                  kube etcd_api host modules kubelet pki kubeadm etcd service_clients registry";
+                  kube etcd_api host modules kubelet pki kubeadm etcd release service_clients \
+                  registry";
     assert_layers("providers", &[], layers);
 }
 
 #[test]
 fn etcd_resources_import_only_lower_layers() {
-    let layers = "spec release activity wait runner topology plan files_only resource safety";
+    let layers = "spec activity wait runner topology plan files_only resource safety";
     assert_layers("providers", &["etcd"], layers);
 }
 

@@ -140,7 +140,7 @@ impl SimulatedCluster {
         let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics).unwrap();
         let mut registry = registry();
         terraform_data::register(&mut registry);
-        registry.data_source(Arc::new(FakeReleases::default()));
+        FakeReleases::register(&mut registry);
         let (config, files) = (Arc::new(config), Arc::new(files));
         let inputs = Inputs { config, variables: BTreeMap::new(), registry, files, now };
         let mut locked = self.lock();

@@ -6,12 +6,24 @@ use super::{FakeFile, StepError, World};
 
 const PACKAGED_BINARY: &str = "/usr/bin/etcd";
 
+/// The directory of the units that no package has installed, such as Quorate's for the kubelet.
+const LOCAL_UNITS: &str = "/usr/local/lib/systemd/system/";
+
 impl World {
     /// Simulates `systemctl daemon-reload`. A unit in `/etc/systemd/system` exists as long as its
     /// file does. Without an `[Install]` section, it is static (`systemctl(1)`, `is-enabled`).
     pub(super) fn reload(&mut self) {
+        let local_units = self.files.keys().filter_map(|path| path.strip_prefix(LOCAL_UNITS));
+        for name in local_units.filter(|name| !name.contains('/')) {
+            self.units.entry(name.to_owned()).or_default();
+        }
         for (name, unit) in &mut self.units {
-            let path = format!("/etc/systemd/system/{name}");
+            let local = format!("{LOCAL_UNITS}{name}");
+            let path = if self.files.contains_key(&local) {
+                local
+            } else {
+                format!("/etc/systemd/system/{name}")
+            };
             match unit {
                 None if self.files.contains_key(&path) => {
                     let text = String::from_utf8_lossy(&self.files[&path].content);

@@ -23,7 +23,7 @@ use super::declared::Declared;
 use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
 use super::turn::NodeHost;
-use super::{ca_key, restart};
+use super::{binaries, ca_key, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::host::facts::Facts;
@@ -314,6 +314,9 @@ impl Node {
         let options = Options::read(cluster_of(request.config))?.despite(request.missing);
 
         let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
+        let declared_version =
+            ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
+        steps.extend(binaries::activate(host, declared_version.as_deref()));
         // kubeadm rejects the name of a Node that still counts as ready.
         let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
         if was_node {

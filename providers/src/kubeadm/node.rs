@@ -166,13 +166,15 @@ pub(super) fn delete(via: &Host, name: &str) -> Step {
     command(via, &["kubectl", "--kubeconfig", ADMIN_CONF, "delete", &name, "--ignore-not-found"])
 }
 
-/// Gives each planned write its content from `files`, by path.
+/// Fills in the contents that the plan left unknown from `files`, by path.
 pub(super) fn fill(
     steps: &mut [Step],
     files: &BTreeMap<String, Zeroizing<String>>,
 ) -> Result<(), Diagnostic> {
     for step in steps {
-        let Op::WriteFile { path, content, .. } = &mut step.op else { continue };
+        let Op::WriteFile { path, content: content @ Content::Unknown, .. } = &mut step.op else {
+            continue;
+        };
         // The capture of this apply can differ from what the plan saw, such as in its encryption.
         let Some(text) = files.get(path) else {
             let detail =

@@ -316,7 +316,7 @@ impl Planned {
 fn registry_with_builtins() -> Registry {
     let mut registry = registry();
     terraform_data::register(&mut registry);
-    registry.data_source(Arc::new(releases::FakeReleases::default()));
+    releases::FakeReleases::register(&mut registry);
     registry
 }
 

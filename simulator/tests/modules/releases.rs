@@ -1,21 +1,33 @@
-//! Replaces the data source `etcd_release`, whose lock file in the working directory all tests
+//! Replaces the data sources of releases, whose lock file in the working directory all tests
 //! would share. `tests/cli/releases.rs` tests the real one.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::schema::Schema;
-use quorate_engine::provider::{DataSource, Refusal};
+use quorate_engine::provider::{DataSource, Refusal, Registry};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
-use quorate_providers::etcd::release::EtcdReleaseData;
+use quorate_providers::release::{Product, ReleaseData};
 use quorate_simulator::FOREIGN_BINARY;
 
 /// Provides every version, with binaries that simulated hosts can run.
-#[derive(Default)]
-pub(crate) struct FakeReleases(EtcdReleaseData);
+pub(crate) struct FakeReleases {
+    product: Product,
+    real: ReleaseData,
+}
+
+impl FakeReleases {
+    pub(crate) fn register(registry: &mut Registry) {
+        for product in Product::ALL {
+            let real = ReleaseData::new(product, Arc::default());
+            registry.data_source(Arc::new(FakeReleases { product, real }));
+        }
+    }
+}
 
 /// Returns the directory in which `etcd_version` installs a release on the hosts.
 pub(crate) fn installed_in(version: &str) -> String {
@@ -40,25 +52,34 @@ pub(crate) fn etcd_binary(version: &str, mirror: Option<&str>) -> String {
 
 impl DataSource for FakeReleases {
     fn schema(&self) -> &Schema {
-        self.0.schema()
+        self.real.schema()
+    }
+
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        self.real.check(config)
     }
 
     fn look(&self, config: &Value) -> Vec<Ask> {
-        self.0.look(config)
+        self.real.look(config)
     }
 
     fn reads_host(&self) -> bool {
-        self.0.reads_host()
+        self.real.reads_host()
     }
 
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let text = |name| config.attr(name).and_then(Value::as_str);
         let version = text("version").unwrap();
-        let files = [
-            ("etcd", etcd_binary(version, text("mirror"))),
-            ("etcdctl", format!("etcdctl {version}")),
-            ("etcdutl", format!("etcdutl {version}")),
-        ];
+        let files = match self.product {
+            Product::Etcd => [
+                ("etcd", etcd_binary(version, text("mirror"))),
+                ("etcdctl", format!("etcdctl {version}")),
+                ("etcdutl", format!("etcdutl {version}")),
+            ],
+            Product::Kubernetes => ["kubeadm", "kubelet", "kubectl"].map(|name| {
+                (name, format!("{name} v{version}\n{}", text("mirror").unwrap_or_default()))
+            }),
+        };
         let sha256 = sha256_hex(format!("{files:?}").as_bytes());
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases").join(&sha256);
         for (name, content) in files.iter().filter(|(name, _)| !dir.join(name).exists()) {

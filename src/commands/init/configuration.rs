@@ -13,8 +13,8 @@ use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
 use quorate_operations::health::preflight;
-use quorate_providers::etcd::release::DEFAULT_VERSION;
 use quorate_providers::modules::{Runner, runner_for};
+use quorate_providers::release::DEFAULT_VERSION;
 
 use super::kubernetes::KubernetesArgs;
 use crate::commands::status::ssh_host;

@@ -12,7 +12,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
-use quorate_providers::etcd::release::ConfiguredVersion;
+use quorate_providers::release::ConfiguredVersion;
 
 use crate::args::terraform_names;
 use crate::backend::{self, WORKING_DIR};
@@ -66,7 +66,7 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
     Ok(Exit::Success)
 }
 
-/// Adds the configuration's etcd versions to the lock file, unless the run is unattended.
+/// Adds the configuration's releases to the lock file, unless the run is unattended.
 fn lock_releases(context: &mut Context) -> Result<(), Diagnostic> {
     let Some(inputs) = checkout(&context.environment) else { return Ok(()) };
     let store = releases::store(&context.environment).frozen(context.environment.is_unattended);

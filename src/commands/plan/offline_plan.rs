@@ -37,8 +37,10 @@ pub fn run(
     let backend = backend::without_init(context, inputs.config.settings.backend.as_ref())
         .map_err(as_verdict)?;
     let state = peek_at(context, &*backend).map_err(as_verdict)?;
-    let locked = releases::locked(&context.environment).with_uploads(&state, &inputs.registry);
-    inputs.registry.data_source(Arc::new(locked));
+    for locked in releases::locked(&context.environment) {
+        let locked = locked.with_uploads(&state, &inputs.registry);
+        inputs.registry.data_source(Arc::new(locked));
+    }
 
     let mut offline =
         offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;

@@ -3,6 +3,8 @@
 //! The harmless settings are listed, and not the dangerous ones. An omission, or a flag of a future
 //! release, then costs a reviewer one line instead of hiding an access.
 
+use quorate_providers::release::Product;
+
 use crate::review::changes::releases;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Baseline, Comparison, Setting};
@@ -140,7 +142,6 @@ const KUBELET_FIELDS: &[&str] = &[
 const DEFAULT_PACKAGES: &[&str] = &["age", "etcd-client", "etcd-server", "rclone"];
 
 const OFFICIAL_IMAGES: &str = "registry.k8s.io/etcd";
-const OFFICIAL_RELEASES: &str = "https://github.com/etcd-io/etcd/releases/download";
 
 /// Returns true if a setting does not belong in the field `Access`.
 pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
@@ -209,7 +210,7 @@ fn is_module_default(comparison: &Comparison<'_>, setting: &Setting) -> bool {
     let is_below = |directory: &str| value.starts_with(directory) && !value.contains("..");
     match setting.name().as_str() {
         "image" => repository(value) == OFFICIAL_IMAGES,
-        "source" => value == OFFICIAL_RELEASES,
+        "source" => Product::ALL.map(Product::upstream).contains(&value),
         "binary" => is_below("/opt/etcd-v"),
         "directory" => is_below("/var/backups/"),
         "names" => setting

@@ -22,11 +22,11 @@ use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::version::KubernetesVersion;
-use crate::kubeadm::api_client;
 use crate::kubeadm::declared::{Declared, DeclaredAttrs, Inherited, release_of};
 use crate::kubeadm::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
 use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
+use crate::kubeadm::{api_client, binaries};
 
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
@@ -255,6 +255,7 @@ impl Case<'_> {
         written.extend(declared.files.keys().map(String::as_str));
 
         planned.steps.push(node::gate(host, "init", is_retry));
+        planned.steps.extend(binaries::activate(host, self.wanted.kubernetes_version.as_deref()));
         // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
         let generates_keys = !is_rebuild && !self.nodes.values().any(ObservedNode::has_ca);
         if generates_keys {

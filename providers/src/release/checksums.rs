@@ -2,21 +2,30 @@
 
 use std::collections::BTreeMap;
 
-use super::Release;
+use super::product::{Artifact, Release};
 
 /// The file that pins the checksums of a configuration's releases. It belongs in Git.
 pub const LOCK_FILE: &str = "quorate.lock";
-const LOCK_HEADER: &str = "# The SHA-256 checksums of etcd releases. Quorate maintains this file. \
-                           Commit it.\n";
+const LOCK_HEADER: &str =
+    "# The SHA-256 checksums of releases. Quorate maintains this file. Commit it.\n";
 
 /// SHA-256 checksums by file name.
 #[derive(Default)]
 pub(super) struct Checksums(pub BTreeMap<String, String>);
 
-/// The checksums of one release.
-pub(super) struct Pinned {
-    pub archive: String,
-    pub binaries: BTreeMap<String, String>,
+/// The checksums of the binaries of a release, by name.
+pub(super) type BinarySums = BTreeMap<String, String>;
+
+/// Parses a file with one checksum, which a file name may follow.
+pub(super) fn parse_single(bytes: &[u8]) -> Result<String, String> {
+    match String::from_utf8_lossy(bytes).split_whitespace().next() {
+        Some(sum) if is_sha256(sum) => Ok(sum.to_ascii_lowercase()),
+        _ => Err("it is not a SHA-256 checksum".to_owned()),
+    }
+}
+
+fn is_sha256(text: &str) -> bool {
+    text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
 impl Checksums {
@@ -24,7 +33,6 @@ impl Checksums {
     pub fn parse(bytes: &[u8]) -> Result<Checksums, String> {
         let text = String::from_utf8_lossy(bytes);
         let mut sums = BTreeMap::new();
-        let is_sha256 = |sum: &str| sum.len() == 64 && sum.bytes().all(|b| b.is_ascii_hexdigit());
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
             match line.split_whitespace().collect::<Vec<_>>()[..] {
                 [] => {}
@@ -49,34 +57,38 @@ impl Checksums {
     }
 
     /// Adds the checksums of a release's binaries, which are keyed by name.
-    pub fn add_binaries(&mut self, release: &Release, binaries: BTreeMap<String, String>) {
+    pub fn add_binaries(&mut self, release: &Release, binaries: BinarySums) {
         let name = release.name();
         self.add(binaries.into_iter().map(|(binary, sum)| (format!("{name}/{binary}"), sum)));
     }
 
-    /// Returns the checksums of a release, if all of them are listed.
-    pub fn of(&self, release: &Release) -> Option<Pinned> {
-        let binary = |name: &&str| Some((name.to_string(), self.binary(release, name)?.to_owned()));
-        let binaries = release.binaries().iter().map(binary).collect::<Option<_>>()?;
-        Some(Pinned { archive: self.archive(release)?.to_owned(), binaries })
+    /// Returns the checksum of one of a release's files.
+    pub fn get(&self, release: &Release, artifact: Artifact) -> Option<&str> {
+        self.0.get(&release.entry(artifact)).map(String::as_str)
     }
 
-    /// Returns the checksum of a release's archive.
-    pub fn archive(&self, release: &Release) -> Option<&str> {
-        self.0.get(&release.archive()).map(String::as_str)
+    /// Returns the checksums of a release's binaries, if all of them are listed.
+    pub fn binaries(&self, release: &Release) -> Option<BinarySums> {
+        let mut sums = BinarySums::new();
+        for name in release.binaries() {
+            sums.insert(name.to_owned(), self.get(release, Artifact::Binary(name))?.to_owned());
+        }
+        Some(sums)
     }
 
-    /// Returns the checksum of one of a release's binaries.
-    pub fn binary(&self, release: &Release, name: &str) -> Option<&str> {
-        self.0.get(&format!("{}/{name}", release.name())).map(String::as_str)
+    /// Returns the first download of a release that is not listed.
+    pub fn missing(&self, release: &Release) -> Option<Artifact> {
+        release.artifacts().into_iter().find(|artifact| self.get(release, *artifact).is_none())
     }
 
-    /// Returns true if an archive of this version is listed, for `arch` or else for any.
-    pub fn has_archive(&self, version: &str, arch: Option<&str>) -> bool {
-        let prefix = format!("etcd-v{version}-linux-");
-        let mut listed_arches =
-            self.0.keys().filter_map(|file| file.strip_prefix(&prefix)?.strip_suffix(".tar.gz"));
-        listed_arches.any(|listed| arch.is_none_or(|arch| arch == listed))
+    /// Returns true if the downloads of a release's version are listed for any architecture.
+    pub fn has_version(&self, release: &Release) -> bool {
+        let prefix = release.prefix();
+        let suffixes = self.0.keys().filter_map(|entry| entry.strip_prefix(&prefix));
+        let mut arches = suffixes.filter_map(|suffix| suffix.split(['.', '/']).next());
+        arches.any(|arch| {
+            self.missing(&Release { arch: arch.to_owned(), ..release.clone() }).is_none()
+        })
     }
 
     /// Returns the content of the lock file.

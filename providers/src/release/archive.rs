@@ -1,21 +1,22 @@
 //! Reads the binaries from a release archive. No path in the archive is used to write a file.
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path};
 
 use flate2::read::GzDecoder;
 
 use super::Release;
-use super::download::MAX_SIZE;
+use super::download::{self, MAX_SIZE};
 
 /// Streams the name and content of each binary to `consume`, and returns the results by name.
 pub(super) fn binaries<T>(
     release: &Release,
-    bytes: &[u8],
+    file: &File,
     consume: impl Fn(&str, &mut dyn Read) -> io::Result<T>,
 ) -> io::Result<BTreeMap<String, T>> {
-    let mut archive = tar::Archive::new(GzDecoder::new(bytes).take(MAX_SIZE));
+    let mut archive = tar::Archive::new(GzDecoder::new(download::content(file)?).take(MAX_SIZE));
     let mut found = BTreeMap::new();
     for entry in archive.entries()? {
         let entry = entry?;

@@ -1,4 +1,4 @@
-//! Reads `etcd_release` from the lock file alone, for the commands that download and write nothing.
+//! Reads a release from the lock file alone, for the commands that download and write nothing.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -9,9 +9,9 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
-use super::checksums::Pinned;
-use super::store::{Permit, not_locked, read_lock};
-use super::{Release, SCHEMA};
+use super::errors::not_locked;
+use super::store::{Permit, read_lock};
+use super::{Artifact, Product, Release, Selection, check_version, schema_of};
 use crate::attrs;
 use crate::attrs::typed::Names;
 
@@ -20,9 +20,10 @@ const NOT_DOWNLOADED: &str = "(known after download)";
 /// Stands for the architecture in a message, if no host was asked for it.
 const ANY_ARCH: &str = "ARCH";
 
-/// The data source `etcd_release` of `validate` and of an offline plan. Like a plan with
-/// `-input=false`, it refuses an archive that is not in the lock file.
+/// The data source of a release in `validate` and in an offline plan. Like a plan with
+/// `-input=false`, it refuses a download that is not in the lock file.
 pub struct LockedReleaseData {
+    product: Product,
     permit: Permit,
     /// The checksums of the files that earlier runs have uploaded, by their local paths.
     uploaded: BTreeMap<String, String>,
@@ -31,8 +32,8 @@ pub struct LockedReleaseData {
 impl LockedReleaseData {
     /// Creates a data source that refuses each mirror that `permit` does. It downloads nothing, but
     /// the run that follows a review does.
-    pub fn new(permit: Permit) -> LockedReleaseData {
-        LockedReleaseData { permit, uploaded: BTreeMap::new() }
+    pub fn new(product: Product, permit: Permit) -> LockedReleaseData {
+        LockedReleaseData { product, permit, uploaded: BTreeMap::new() }
     }
 
     /// Takes from the state the checksums that the lock file lacks.
@@ -50,34 +51,35 @@ impl LockedReleaseData {
         }
         LockedReleaseData { uploaded, ..self }
     }
+
+    fn check_locked(&self, config: &Value) -> Result<(), Refusal> {
+        let product = self.product;
+        check_version(product, config)?;
+        let given = Selection::of(config);
+        if let Some(mirror) = given.mirror() {
+            (self.permit)(product, &mirror)
+                .map_err(|error| Refusal::of(Names::<Selection>::mirror, error))?;
+        }
+        let Some(version) = given.version() else { return Ok(()) };
+        let lock = read_lock()?;
+        let arch = given.arch().unwrap_or_else(|| ANY_ARCH.to_owned());
+        let release = Release { product, version, arch, mirror: given.mirror() };
+        // Only a host knows its architecture. Until then, any will do.
+        if given.arch().is_none() && lock.has_version(&release) {
+            return Ok(());
+        }
+        let Some(artifact) = lock.missing(&release) else { return Ok(()) };
+        Err(Refusal::of(Names::<Selection>::version, not_locked(&release, artifact)))
+    }
 }
 
 impl DataSource for LockedReleaseData {
     fn schema(&self) -> &Schema {
-        &SCHEMA
+        schema_of(self.product)
     }
 
-    /// Only a host knows its architecture. Until then, any archive of the version will do.
     fn check(&self, config: &Value) -> Vec<Refusal> {
-        let given = Release::of(config);
-        if let Some(mirror) = given.mirror()
-            && let Err(error) = (self.permit)(&mirror)
-        {
-            return vec![Refusal::of(Names::<Release>::mirror, error)];
-        }
-        let Some(version) = given.version() else { return Vec::new() };
-        let lock = match read_lock() {
-            Ok(lock) => lock,
-            Err(error) => return vec![error.into()],
-        };
-        let arch = given.arch();
-        let is_locked = lock.has_archive(&version, arch.as_deref());
-        if is_locked {
-            return Vec::new();
-        }
-        let arch = arch.unwrap_or_else(|| ANY_ARCH.to_owned());
-        let release = Release { version, arch, mirror: given.mirror() };
-        vec![Refusal::of(Names::<Release>::version, not_locked(&release))]
+        self.check_locked(config).err().into_iter().collect()
     }
 
     fn look(&self, _config: &Value) -> Vec<Ask> {
@@ -89,15 +91,16 @@ impl DataSource for LockedReleaseData {
     }
 
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
-        let release = Release::read(config)?;
-        let lock = read_lock()?;
-        let archive = lock.archive(&release).ok_or_else(|| not_locked(&release))?.to_owned();
-        let mut binaries = BTreeMap::new();
+        let release = Release::read(self.product, config)?;
+        let mut lock = read_lock()?;
+        if let Some(artifact) = lock.missing(&release) {
+            return Err(not_locked(&release, artifact).into());
+        }
         for name in release.binaries() {
             let uploaded = self.uploaded.get(&format!("{}/{name}", release.directory()));
-            let known = lock.binary(&release, name).or(uploaded.map(String::as_str));
-            binaries.insert((*name).to_owned(), known.unwrap_or(NOT_DOWNLOADED).to_owned());
+            let fallback = uploaded.map_or(NOT_DOWNLOADED, String::as_str);
+            lock.add([(release.entry(Artifact::Binary(name)), fallback.to_owned())]);
         }
-        Ok(release.with_contents(config, Pinned { archive, binaries }))
+        Ok(release.with_contents(config, &lock))
     }
 }

@@ -12,57 +12,62 @@ use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
-use super::{Release, SCHEMA, no_mirror, no_version};
+use super::{Product, Release, Selection, check_version, no_mirror, schema_of};
 use crate::attrs::typed::Names;
 
-/// A version of etcd and its source. Only the hosts know which architectures they need.
+/// A version of a product and its source. Only the hosts know which architectures they need.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfiguredVersion {
+    product: Product,
     version: String,
     mirror: Option<String>,
 }
 
 impl ConfiguredVersion {
-    /// Returns the version of every `etcd_release` whose version and mirror are known and valid.
+    /// Returns the version of every release whose version and mirror are known and valid.
     pub fn find_all(mut inputs: Inputs) -> BTreeSet<ConfiguredVersion> {
-        let collector = Arc::new(Collector::default());
-        inputs.registry.data_source(collector.clone());
+        let found = Arc::new(Mutex::new(BTreeSet::new()));
+        for product in Product::ALL {
+            inputs.registry.data_source(Arc::new(Collector { product, found: found.clone() }));
+        }
         // `validate` and `plan` report the errors. A restore needs `init` to work despite them.
         let _ = validate(&inputs, &mut Diagnostics::default());
-        collector.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        found.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn of(config: &Value) -> Option<ConfiguredVersion> {
-        let version = config.attr(Names::<Release>::version)?;
-        let mirror = config.attr(Names::<Release>::mirror)?;
+    fn of(product: Product, config: &Value) -> Option<ConfiguredVersion> {
+        let mirror = config.attr(Names::<Selection>::mirror)?;
         // An unknown mirror may have a custom build, which the official checksums would lock out.
         if !mirror.is_wholly_known() {
             return None;
         }
-        if no_version(version).is_some() || no_mirror(mirror).is_some() {
+        if check_version(product, config).is_err() || no_mirror(mirror).is_some() {
             return None;
         }
-        let given = Release::of(config);
-        Some(ConfiguredVersion { version: given.version()?, mirror: given.mirror() })
+        let given = Selection::of(config);
+        Some(ConfiguredVersion { product, version: given.version()?, mirror: given.mirror() })
     }
 
     pub(super) fn for_arch(&self, arch: &str) -> Release {
-        let ConfiguredVersion { version, mirror } = self.clone();
-        Release { version, arch: arch.to_owned(), mirror }
+        let ConfiguredVersion { product, version, mirror } = self.clone();
+        Release { product, version, arch: arch.to_owned(), mirror }
     }
 }
 
-/// Takes the place of `etcd_release` during a validation, and keeps what it is asked to check.
-#[derive(Default)]
-struct Collector(Mutex<BTreeSet<ConfiguredVersion>>);
+/// Takes the place of the data source during a validation, and keeps what it is asked to check.
+struct Collector {
+    product: Product,
+    found: Arc<Mutex<BTreeSet<ConfiguredVersion>>>,
+}
 
 impl DataSource for Collector {
     fn schema(&self) -> &Schema {
-        &SCHEMA
+        schema_of(self.product)
     }
 
     fn check(&self, config: &Value) -> Vec<Refusal> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).extend(ConfiguredVersion::of(config));
+        let version = ConfiguredVersion::of(self.product, config);
+        self.found.lock().unwrap_or_else(PoisonError::into_inner).extend(version);
         Vec::new()
     }
 

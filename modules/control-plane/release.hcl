@@ -1,0 +1,48 @@
+# Stages the declared release on every node. Nothing starts these files: the kubeadm resources copy
+# them to /usr/local/bin when a node is set up or has its turn.
+locals {
+  release_nodes = var.kubernetes_version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(var.kubernetes_version, "v") }
+  release_files = merge([
+    for node, version in local.release_nodes : { for name in keys(local.version_args) : "${node}/${version}/${name}" => { node = node, version = version, name = name } }
+  ]...)
+
+  version_args = {
+    kubeadm = ["version", "-o", "short"]
+    kubelet = ["--version"]
+    kubectl = ["version", "--client"]
+  }
+
+  # A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
+  review = {
+    "host_file.staged" = { source = coalesce(var.kubernetes_mirror, "https://dl.k8s.io/release") }
+  }
+}
+
+# A directory host reports no architecture.
+data "kubernetes_release" "node" {
+  for_each = local.release_nodes
+
+  version = each.value
+  arch    = coalesce(local.hosts[each.key].arch, "amd64")
+  mirror  = var.kubernetes_mirror
+}
+
+resource "host_directory" "staged" {
+  for_each = { for node, version in local.release_nodes : "${node}/${version}" => { node = node, version = version } }
+
+  host = local.hosts[each.value.node]
+  path = "/opt/kubernetes-v${each.value.version}"
+}
+
+resource "host_file" "staged" {
+  for_each = local.release_files
+
+  host   = local.hosts[each.value.node]
+  path   = "${host_directory.staged["${each.value.node}/${each.value.version}"].path}/${each.value.name}"
+  mode   = "0755"
+  source = "${data.kubernetes_release.node[each.value.node].directory}/${each.value.name}"
+  sha256 = data.kubernetes_release.node[each.value.node].checksums[each.value.name]
+
+  validate_args   = local.version_args[each.value.name]
+  validate_output = each.value.name == "kubeadm" ? "v${each.value.version}" : null
+}

@@ -1,0 +1,110 @@
+//! The Kubernetes binaries that Quorate installs if `kubernetes_version` is set.
+//!
+//! The `control-plane` module *stages* a release as ordinary files, where nothing starts them. The
+//! steps here make it *active*, when the node is set up or has its turn. So a power cut never
+//! starts a kubelet that is ahead of its cluster.
+//!
+//! The active binaries are copies and not links. A node that still runs the previous release then
+//! does not depend on staged files that the configuration no longer declares.
+
+use quorate_engine::world::{Content, Expect, Host, Op, Step};
+
+use super::node;
+use crate::host::files::{self, WantedFile};
+
+/// No package writes to this directory, and it precedes `/usr/bin` on the `PATH`.
+const ACTIVE_DIR: &str = "/usr/local/bin";
+
+/// The path and content of the kubelet's unit and its drop-in, which are equivalent to those of the
+/// official packages. systemd prefers this directory to a package's, and `/etc` to this one.
+pub(super) const UNIT_FILES: [(&str, &str); 2] = [
+    ("/usr/local/lib/systemd/system/kubelet.service", include_str!("kubelet.service")),
+    (
+        "/usr/local/lib/systemd/system/kubelet.service.d/11-quorate.conf",
+        include_str!("11-quorate.conf"),
+    ),
+];
+
+/// A binary of a Kubernetes release.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Binary {
+    /// `kubeadm`
+    Kubeadm,
+    /// `kubelet`
+    Kubelet,
+    /// `kubectl`
+    Kubectl,
+}
+
+impl Binary {
+    /// The binaries that every node gets.
+    pub const ALL: [Binary; 3] = [Binary::Kubeadm, Binary::Kubelet, Binary::Kubectl];
+
+    /// Returns the file name.
+    pub fn name(self) -> &'static str {
+        match self {
+            Binary::Kubeadm => "kubeadm",
+            Binary::Kubelet => "kubelet",
+            Binary::Kubectl => "kubectl",
+        }
+    }
+
+    /// Returns the path to which `modules/control-plane/release.hcl` uploads the binary.
+    pub fn staged(self, version: &str) -> String {
+        format!("{}/{}", staged_dir(version), self.name())
+    }
+
+    /// Returns the path from which the binary runs.
+    pub fn active(self) -> String {
+        format!("{ACTIVE_DIR}/{}", self.name())
+    }
+
+    /// The rename is atomic, and works while the previous binary runs.
+    fn activate(self, host: &Host, version: &str) -> Vec<Step> {
+        let copy = format!("{ACTIVE_DIR}/.{}.new", self.name());
+        vec![
+            node::command(host, &["cp", "--preserve", &self.staged(version), &copy]),
+            node::command(host, &["mv", &copy, &self.active()]),
+        ]
+    }
+}
+
+/// Returns the directory in which a release is staged.
+pub fn staged_dir(version: &str) -> String {
+    format!("/opt/kubernetes-v{}", version.trim_start_matches('v'))
+}
+
+/// Gives a new node the declared release. Without one, the binaries are the user's.
+pub(super) fn activate(host: &Host, version: Option<&str>) -> Vec<Step> {
+    let Some(version) = version else { return Vec::new() };
+    [activate_tools(host, version), activate_kubelet(host, version)].concat()
+}
+
+/// Makes the staged kubeadm and kubectl the active ones.
+pub(super) fn activate_tools(host: &Host, version: &str) -> Vec<Step> {
+    [Binary::Kubeadm, Binary::Kubectl].map(|tool| tool.activate(host, version)).concat()
+}
+
+/// Makes the staged kubelet the one that starts next. It restarts nothing.
+pub(super) fn activate_kubelet(host: &Host, version: &str) -> Vec<Step> {
+    // The binary comes first, so that the unit can start after a power cut at any step.
+    let mut steps = Binary::Kubelet.activate(host, version);
+    for (path, text) in UNIT_FILES {
+        let file = WantedFile::new(path, 0o644, Content::Plain(text.as_bytes().into()));
+        steps.push(Step::on(host, files::write(&file, Expect::Anything)));
+    }
+    steps.push(Step::on(host, Op::DaemonReload));
+    steps
+}
+
+/// Returns the files that [`activate_kubelet`] changes, in the order in which to restore them.
+pub(super) fn kubelet_files() -> Vec<String> {
+    let unit_files = UNIT_FILES.into_iter().rev().map(|(path, _)| path.to_owned());
+    unit_files.chain([Binary::Kubelet.active()]).collect()
+}
+
+/// Returns true for the step that gives its host the kubelet of the declared release.
+pub fn is_activation(step: &Step) -> bool {
+    let Op::Run { argv, .. } = &step.op else { return false };
+    matches!(&argv[..], [command, _, path] if command == "mv" && *path == Binary::Kubelet.active())
+}
