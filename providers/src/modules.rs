@@ -46,6 +46,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "main.hcl",
             "peer_tls.hcl",
             "release.hcl",
+            "slice.hcl",
             "variables.hcl"
         ),
         module!("host-preparation", "main.hcl", "variables.hcl"),
