@@ -301,6 +301,10 @@ fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
         format!("{path} on {host} already exists with different content and is not in the state.");
     // True if the host has files left by kubeadm but is not a Kubernetes node.
     let has_leftovers = |found: PreflightFacts| {
+        // `kubeadm reset` could delete the manifest and the certificates of that member.
+        if found.listeners.iter().flatten().any(|(_, listener)| listener.process == "etcd") {
+            return false;
+        }
         found.kubernetes_node != Some(true)
             && found.kubeadm_files.is_some_and(|files| !files.is_empty())
     };

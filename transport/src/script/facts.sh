@@ -58,7 +58,7 @@ facts() {
         printf 'containerd %s\n' "$(printf %s "$d" | base64 -w 0)"
     fi
     for f in /etc/kubernetes/*.conf /etc/kubernetes/pki/*.key /etc/kubernetes/pki/etcd/ca.key \
-        /etc/kubernetes/manifests/* /var/lib/etcd/member; do
+        /etc/kubernetes/manifests/* /var/lib/etcd/member /var/lib/etcd/*/member; do
         if [ -e "$f" ]; then printf 'there %s\n' "$f"; fi
     done
     printf 'listeners %s\n' "$(printf %s "$l" | base64 -w 0)"

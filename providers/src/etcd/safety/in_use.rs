@@ -329,8 +329,8 @@ fn dropped_api_server(model: &Model<'_>, server: &Affected<'_>, host: &Host) -> 
 
 /// An API server that reaches a member must still reach one, unless it is stopped too.
 ///
-/// This also keeps a cluster from being destroyed under API servers that stay: `kubeadm reset`
-/// comes first, unless the same plan removes the control plane.
+/// This also keeps a cluster from being destroyed under API servers that stay: they must be
+/// stopped first, unless the same plan removes the control plane.
 ///
 /// An API server uses only the endpoints that it was given, so Kubernetes would fail on it even if
 /// etcd stays healthy.

@@ -173,9 +173,9 @@ pub(super) fn abandoned_api_server(name: &str) -> Diagnostic {
         "The API server on {name} would lose its etcd certificates or would no longer be updated \
          when members change."
     );
-    let help = "Keep the host in `control_planes` until you have run `kubeadm reset` on it. To \
-                remove a member, delete it from `members` and apply instead of using `destroy \
-                -target`.";
+    let help = "Keep the host in `control_planes` until you have moved its kube-apiserver.yaml out \
+                of /etc/kubernetes/manifests. To remove a member, delete it from `members` and \
+                apply instead of using `destroy -target`.";
     refusal("Plan would abandon an API server", detail, help)
 }
 
@@ -200,8 +200,9 @@ pub(super) fn disconnected_api_server(name: &str, has_other_members: bool) -> Di
         return refusal(summary, detail, help).next(NextStep::ApplyAll);
     }
     let help = help!(
-        "To delete the Kubernetes cluster, run `kubeadm reset` on its control plane nodes first. \
-         To keep it running without Quorate, use `{}` instead.",
+        "To delete the Kubernetes cluster, first move kube-apiserver.yaml out of \
+         /etc/kubernetes/manifests on its control plane nodes. To keep it running without Quorate, \
+         use `{}` instead.",
         Quorate::StateRm
     );
     refusal(summary, detail, help)

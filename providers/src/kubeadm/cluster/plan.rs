@@ -121,7 +121,7 @@ impl Case<'_> {
             "{name} is set up for a Kubernetes cluster with another CA and another etcd. Nothing \
              was changed on it, and no key was captured."
         );
-        let help = "Correct its address, or remove it from that cluster and run `kubeadm reset`.";
+        let help = "Correct its address, or remove it from that cluster and reinstall it.";
         Some(Diagnostic::error("Node belongs to another cluster", detail).help(help))
     }
 
@@ -424,7 +424,7 @@ pub(in crate::kubeadm) fn check_kubeadm(
     )))
 }
 
-fn facts(config: &Value, node: &str) -> Option<Facts> {
+pub(super) fn facts(config: &Value, node: &str) -> Option<Facts> {
     Facts::about(config.attr(Names::<ControlPlaneAttrs>::nodes)?.attr(node)?)
 }
 

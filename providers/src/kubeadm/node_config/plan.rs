@@ -369,7 +369,7 @@ impl Case<'_> {
         let name = &self.node.node_name;
         let detail = format!("kubeadm has set up {name} for its address. Nothing was changed.");
         let help = format!(
-            "Return to {}, or run `kubeadm reset` on the host, so that it joins again.",
+            "Return to {}, or remove the node and apply, and then add it with the new address.",
             recorded.as_deref().unwrap_or("no address")
         );
         let error = Diagnostic::error("Cannot change the address of a node", detail).help(help);

@@ -40,7 +40,8 @@ pub fn value<'a>(
 
 /// Returns leftover files that only kubeadm creates, or nothing if the host has etcd member data.
 fn left_by_kubeadm<'a>(existing: &[&'a str]) -> Vec<&'a str> {
-    if existing.contains(&"/var/lib/etcd/member") {
+    // The advice for leftovers is `kubeadm reset`, which empties that directory.
+    if existing.iter().any(|path| path.starts_with("/var/lib/etcd/")) {
         return Vec::new();
     }
     let made = |path: &&&str| path.ends_with(".key") || path.ends_with(".conf");
@@ -154,6 +155,7 @@ mod tests {
         let left = ["/etc/kubernetes/pki/sa.key", "/etc/kubernetes/pki/apiserver-etcd-client.key"];
         assert_eq!(left_by_kubeadm(&left), left[..1]);
         assert_eq!(left_by_kubeadm(&[left[0], "/var/lib/etcd/member"]), [""; 0]);
+        assert_eq!(left_by_kubeadm(&[left[0], "/var/lib/etcd/default/member"]), [""; 0]);
         let manifests =
             ["/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/manifests/etcd.yaml.bak"];
         assert_eq!(odd_manifests(&manifests), manifests[1..]);

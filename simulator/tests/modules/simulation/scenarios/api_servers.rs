@@ -171,7 +171,7 @@ async fn cluster_is_not_destroyed_under_running_api_servers() {
     scenario(3, |run| {
         Box::pin(async move {
             run.add_control_planes(7..9).await?;
-            assert_refused(run, Goal::Destroy.into(), "run `kubeadm reset`").await?;
+            assert_refused(run, Goal::Destroy.into(), "move kube-apiserver.yaml out").await?;
             for host in 7..9 {
                 run.hosts[host].world().files.remove(API_SERVER);
             }
