@@ -39,6 +39,22 @@ variable "workers" {
   }
 }
 
+variable "node_registration" {
+  type        = any
+  default     = {}
+  nullable    = false
+  description = "The `taints` and `kubelet_flags` of all `nodes`, of all `workers`, or of one node by its name. With { nodes = { taints = [] } }, the control plane nodes take pods. Changed taints reach a running node. Changed flags are refused."
+
+  validation {
+    condition     = try(length(setsubtract(keys(var.node_registration), concat(["nodes", "workers"], keys(var.nodes), keys(var.workers)))) == 0, false)
+    error_message = "Each key must be \"nodes\", \"workers\" or the name of a node: { nodes = { taints = [] } }."
+  }
+  validation {
+    condition     = try(alltrue([for entry in var.node_registration : length(setsubtract(keys(entry), ["taints", "kubelet_flags"])) == 0]), false)
+    error_message = "An entry can have only `taints` and `kubelet_flags`."
+  }
+}
+
 variable "host_user" {
   type        = string
   default     = null

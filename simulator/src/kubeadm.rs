@@ -113,6 +113,14 @@ impl Config {
         }))
     }
 
+    fn kubelet_flags(&self) -> String {
+        let text = |value: &Json| value.as_str().unwrap().to_owned();
+        let flags: Vec<String> = list(&self.node["nodeRegistration"]["kubeletExtraArgs"])
+            .map(|flag| format!("--{}={}", text(&flag["name"]), text(&flag["value"])))
+            .collect();
+        format!("KUBELET_KUBEADM_ARGS=\"{}\"\n", flags.join(" "))
+    }
+
     fn alt_names(&self) -> Vec<String> {
         let cluster = &self.settings.cluster;
         let endpoint = cluster["controlPlaneEndpoint"].as_str().unwrap_or_default();
@@ -242,6 +250,11 @@ impl Inner {
         if let ["init" | "join"] = command {
             let name = config.node["nodeRegistration"]["name"].as_str().unwrap_or(host);
             kubernetes::register(world, name);
+            write(world, "/var/lib/kubelet/kubeadm-flags.env", config.kubelet_flags());
+            match config.node["nodeRegistration"].get("taints") {
+                Some(taints) => self.workload.taints.insert(name.to_owned(), taints.clone()),
+                None => self.workload.taints.remove(name),
+            };
         }
         match command {
             ["init"] => {

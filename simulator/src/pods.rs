@@ -26,6 +26,8 @@ pub struct Workload {
     pods: Vec<Json>,
     /// The Node objects that a client has updated, by name.
     updated_nodes: BTreeMap<String, Json>,
+    /// The taints of each node, by its name. A node that is not listed has kubeadm's default.
+    pub taints: BTreeMap<String, Json>,
     /// By host, the number of starts of containerd that have been simulated.
     runtime_starts: BTreeMap<String, u32>,
 }
@@ -75,13 +77,18 @@ impl Workload {
     /// Adds kubeadm's taint and the updates of clients to what a kubelet reports.
     pub(super) fn complete(&self, mut node: Json, is_control_plane: bool) -> Json {
         let name = node["metadata"]["name"].as_str().unwrap_or_default();
+        let taints = self.taints.get(name);
         if let Some(updated) = self.updated_nodes.get(name) {
             node["spec"] = updated["spec"].clone();
             node["metadata"]["annotations"] = updated["metadata"]["annotations"].clone();
         }
-        if is_control_plane {
+        if let Some(taints) = taints {
+            node["spec"]["taints"] = taints.clone();
+        } else if is_control_plane {
             let key = "node-role.kubernetes.io/control-plane";
             node["spec"]["taints"] = json!([{ "key": key, "effect": "NoSchedule" }]);
+        } else {
+            node["spec"]["taints"] = json!([]);
         }
         node
     }
@@ -163,11 +170,15 @@ impl Inner {
         let (mut own, others): (Vec<Json>, Vec<Json>) =
             self.node_objects().into_iter().partition(|node| node["metadata"]["name"] == name);
         let Some(mut node) = own.pop() else { return Ok(()) };
-        let takes_pods =
-            |node: &Json| node["spec"]["unschedulable"] != true && node["spec"]["taints"].is_null();
+        let takes_pods = |node: &Json| {
+            node["spec"]["unschedulable"] != true && node["spec"]["taints"][0].is_null()
+        };
         let destination = others.into_iter().find(takes_pods).unwrap_or_default();
         for pod in change.edit(&mut node, &self.workload.pods_on(name)) {
             self.workload.evict(&pod.uid, &destination["metadata"]["name"]);
+        }
+        if let NodeChange::Taint(..) = change {
+            self.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
         }
         self.workload.updated_nodes.insert(name.to_owned(), node);
         Ok(())

@@ -24,4 +24,5 @@ pub mod report;
 mod stale_ca_keys;
 mod start_checks;
 pub mod status;
+mod subnets;
 mod view;

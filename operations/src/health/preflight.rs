@@ -99,14 +99,16 @@ pub(super) async fn of_plan(
     }
     let disks: Vec<_> =
         members.iter().map(|(host, member)| new_disks::check(look, host, member)).collect();
-    let (mut errors, small_disks, nodes, stale_keys) = tokio::join!(
+    let (mut errors, small_disks, nodes, overlaps, stale_keys) = tokio::join!(
         unmet(look, needs),
         join_all(disks),
         new_nodes::of_plan(look, objects),
+        super::subnets::check(look, objects),
         stale_ca_keys::check(look, objects)
     );
     errors.extend(small_disks.into_iter().flatten());
     errors.extend(nodes);
+    errors.extend(overlaps);
     errors.extend(stale_keys);
     errors.extend(mixed_default_images(objects));
     errors

@@ -11,6 +11,7 @@ pub mod package;
 mod place;
 pub(crate) mod readiness;
 mod recorded_facts;
+pub mod routes;
 pub mod startup;
 pub mod steps;
 pub mod system_user;

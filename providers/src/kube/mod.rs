@@ -13,5 +13,6 @@ pub mod kubeadm_config;
 pub mod kubelet;
 pub mod pod;
 pub mod release;
+pub mod taint;
 pub mod version;
 pub mod yaml;

@@ -22,6 +22,8 @@ use super::cluster::{self, Captured, ControlPlaneAttrs};
 use super::declared::Declared;
 use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
+use super::registration::change::{self, Registered};
+use super::registration::{Flags, Registration, RegistrationAttrs};
 use super::turn::NodeHost;
 use super::{binaries, ca_key, restart};
 use crate::attrs::host::ManagedHost;
@@ -47,6 +49,10 @@ attributes! {
         /// The `kubeadm_cluster`. The node is a control plane node if that resource lists its name,
         /// and otherwise a worker.
         required cluster: Given<Option<Value>> [write_only()],
+        /// The IP address that a new node registers, if one of its interfaces has it.
+        optional address: Option<String> [write_only()] = None,
+        /// The flags that kubeadm or the operator has given to the kubelet.
+        computed found_flags: Option<Flags> [volatile()],
         /// For a worker, the host of the control plane node through which it leaves.
         computed via: Option<ManagedHost> [bookkeeping()],
         /// True for a control plane node.
@@ -60,7 +66,7 @@ pub struct KubeadmJoin;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let about = "A node of a Kubernetes cluster, set up by `kubeadm join`.";
-    Schema::new("kubeadm_join", 0, about, Node::schema())
+    Schema::new("kubeadm_join", 0, about, [Node::schema(), RegistrationAttrs::schema()].concat())
 });
 
 impl Resource for KubeadmJoin {
@@ -78,19 +84,24 @@ impl Resource for KubeadmJoin {
         Err(import_id::refused(detail, help))
     }
 
-    /// The file may embed the node's private key, so it is not read.
+    /// The kubeconfig may embed the node's private key, so it is not read.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = Node::of(attrs).host() else { return Vec::new() };
-        vec![files::ask_secret(&host, KUBELET_CONF)]
+        vec![files::ask_secret(&host, KUBELET_CONF), change::ask_flags(&host)]
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        let has_kubeconfig = matches!(replies, [Reply::File(_)]);
+        let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
         if has_kubeconfig || files::is_on_directory_host(attrs) {
-            Seen::Present(SCHEMA.without_write_only(attrs.clone()))
+            let flags = Node::found_flags(replies.get(1).and_then(change::flags_in));
+            Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, [flags])))
         } else {
             Seen::Absent
         }
+    }
+
+    fn expected(&self, stored: Value) -> Value {
+        attrs::with(&stored, [Node::found_flags(None)])
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -100,13 +111,35 @@ impl Resource for KubeadmJoin {
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
         // The `kubeadm_cluster` deletes the Node objects of control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
-        let computed = [Node::via(leaves_via), Node::control_plane(is_control_plane)];
+        let computed =
+            [Node::via(leaves_via), Node::control_plane(is_control_plane), Node::found_flags(None)];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
-        // A node that has joined is never changed in place.
+        for name in RegistrationAttrs::NAMES {
+            if attrs::any_unknown(request.proposed, &[name]) {
+                return Err(<String as attrs::typed::Attribute>::refusal(name));
+            }
+        }
         if let Some(prior) = request.prior {
             if node.must_rejoin(&Node::read(prior)?, is_control_plane) {
                 planned.replace = Some("its host, role or node name changes".to_owned());
+            } else if request.is_part_of_restore {
+                // A restore changes no node that runs, and an edit must not block it.
+                let Registration { taints, kubelet_flags } = Registration::of(prior);
+                let recorded = [
+                    RegistrationAttrs::taints(taints),
+                    RegistrationAttrs::kubelet_flags(kubelet_flags),
+                ];
+                planned.after = attrs::with(&planned.after, recorded);
+            } else if let Some(node) = node_host(&planned.after) {
+                let registered = Registered {
+                    node,
+                    via: cluster.via.as_deref(),
+                    recorded: Registration::of(prior),
+                    wanted: Registration::of(request.proposed),
+                    found: Node::of(prior).found_flags(),
+                };
+                registered.converge(&mut planned)?;
             }
             return Ok(planned);
         }
@@ -174,7 +207,7 @@ impl Resource for KubeadmJoin {
         if restart::is_wait(step) {
             restart::awaited(step, replies)
         } else {
-            node::awaited(replies)
+            change::status(step, replies).unwrap_or_else(|| node::awaited(replies))
         }
     }
 
@@ -196,11 +229,16 @@ impl Resource for KubeadmJoin {
             ControlPlaneAttrs::read(cluster_object)?;
         let socket = Options::of(cluster_object).cri_socket();
         let control_plane = nodes.get(&node.node_name);
+        let registration = Registration::of(&after);
+        let address = Node::of(&request.config).address();
+        let facts = Facts::about(&request.config);
         let settings = NodeSettings {
             name: Some(&node.node_name),
             // Any address, even an empty one, makes the node join as a control plane node.
             advertise_address: control_plane.map(|listed| listed.address.as_deref().unwrap_or("")),
             cri_socket: socket.as_deref(),
+            taints: registration.taints(),
+            kubelet_flags: registration.flags_of_new_node(address.as_deref(), facts),
         };
         // The node trusts only an API server with this CA.
         let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
@@ -215,6 +253,7 @@ impl Resource for KubeadmJoin {
             name: via_node.map(|(name, _)| name.as_str()),
             advertise_address: via_node.and_then(|(_, listed)| listed.address.as_deref()),
             cri_socket: socket.as_deref(),
+            ..NodeSettings::default()
         };
         let token_config =
             declared.token_config(&via_settings, &ExternalEtcd::new(endpoints), &token);
@@ -250,6 +289,11 @@ pub(super) fn node_host(object: &Value) -> Option<NodeHost> {
         host,
         is_control_plane: node.control_plane() == Some(true),
     })
+}
+
+/// Returns the name of a `kubeadm_join` object that is declared to have no taints.
+pub(super) fn untainted_name(object: &Value) -> Option<String> {
+    if Registration::of(object).taints?.is_empty() { Node::of(object).node_name() } else { None }
 }
 
 fn cluster_of(config: &Value) -> &Value {
@@ -376,12 +420,11 @@ mod tests {
     use crate::testing::host_value;
 
     #[test]
-    fn refresh_reads_no_file_content() {
+    fn refresh_does_not_read_the_kubeconfig() {
         let asks = KubeadmJoin.look(&Value::object([("host", host_value("node1"))]));
-        assert!(!asks.is_empty());
-        for Ask { query, .. } in asks {
-            assert!(matches!(query, Query::File { content: WantContent::Never, .. }));
-        }
+        let [kubeconfig, flags] = &asks[..] else { panic!("{asks:?}") };
+        assert!(matches!(kubeconfig.query, Query::File { content: WantContent::Never, .. }));
+        assert!(matches!(&flags.query, Query::File { path, .. } if path.ends_with("flags.env")));
     }
 
     #[test]

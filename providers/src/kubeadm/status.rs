@@ -37,6 +37,8 @@ pub struct Kubernetes {
     pub endpoints: Vec<String>,
     /// The control plane nodes, and then the workers.
     pub nodes: Vec<Node>,
+    /// The names of the nodes that are declared to have no taints.
+    pub untainted: Vec<String>,
     /// The Node objects, including those that Quorate does not manage, or why they could not be
     /// listed. `None` if no API server answers. A worker alone sees only its own.
     pub objects: Option<Result<Vec<NodeObject>, String>>,
@@ -83,6 +85,7 @@ impl Kubernetes {
                 .entry(&addr.module)
                 .or_insert_with(|| Kubernetes::empty(Some(addr.clone())));
             cluster.add(object);
+            cluster.untainted.extend(join::untainted_name(object));
         }
         let mut clusters: Vec<Kubernetes> = by_module.into_values().collect();
         clusters.retain(|cluster| !cluster.nodes.is_empty());
@@ -115,6 +118,7 @@ impl Kubernetes {
             renewal_window: RenewalWindow::of_lifetime(LEAF_LIFETIME),
             endpoints: Vec::new(),
             nodes: Vec::new(),
+            untainted: Vec::new(),
             objects: None,
         }
     }

@@ -134,6 +134,9 @@ fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool 
         // The snapshot job and the members have the same values.
         ("etcd_cluster", "snapshots" | "snapshots_s3") | ("pki_crl", _) => true,
         ("kubeadm_external_etcd", "member_settings") | ("pki_certificate", "address") => true,
+        // Each `kubeadm_join` shows its own.
+        ("kubeadm_cluster", "node_registration") => true,
+        ("kubeadm_join", "taints" | "kubelet_flags") => false,
         // These take the user's inputs as they are. Other new objects only connect the module.
         ("pki_ca" | "kubeadm_cluster", _) | ("host_package", "names") => false,
         _ => comparison.is_new(),

@@ -37,7 +37,7 @@ open_trusted() {
     /proc/*/*/*) ;;
     /proc/*/cmdline | /proc/*/environ | /proc/*/cgroup | /proc/*/mountinfo) return 0 ;;
     esac
-    case $1 in /proc/sys/* | /proc/swaps | /proc/modules) return 0 ;; esac
+    case $1 in /proc/sys/* | /proc/net/route | /proc/net/ipv6_route | /proc/swaps | /proc/modules) return 0 ;; esac
     [ -O / ] || return 0
     if is_own_mount; then
         o=$(readlink /proc/self/fd/9)

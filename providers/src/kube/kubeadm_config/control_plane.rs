@@ -1,5 +1,7 @@
 //! The kubeadm configuration of a cluster with external etcd, and the files that set up its nodes.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
@@ -7,6 +9,7 @@ use zeroize::Zeroizing;
 use super::{KubeadmConfigError, kubernetes_version, two_documents};
 use crate::kube::encryption::FLAG;
 use crate::kube::fields;
+use crate::kube::taint::Taint;
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml::{self, without_nulls};
 
@@ -58,6 +61,8 @@ pub(crate) struct NodeSettings<'a> {
     pub name: Option<&'a str>,
     pub advertise_address: Option<&'a str>,
     pub cri_socket: Option<&'a str>,
+    pub taints: Option<Vec<Taint>>,
+    pub kubelet_flags: BTreeMap<String, String>,
 }
 
 impl Settings {
@@ -104,7 +109,7 @@ impl Settings {
     pub fn encrypt_with(&mut self, path: &str) {
         let (dir, file) = path.rsplit_once('/').unwrap_or_default();
         let value = format!("{ENCRYPTION_MOUNT}/{file}");
-        let has_map = self.api_version().as_str() < Some("kubeadm.k8s.io/v1beta4");
+        let has_map = self.has_flags_as_map();
         let Value::Object(server) = self.cluster.entry("apiServer").or_insert(json!({})) else {
             return;
         };
@@ -133,6 +138,27 @@ impl Settings {
         self.cluster.get("apiVersion").unwrap_or(&Value::Null)
     }
 
+    fn has_flags_as_map(&self) -> bool {
+        self.api_version().as_str() < Some("kubeadm.k8s.io/v1beta4")
+    }
+
+    fn node_registration(&self, node: &NodeSettings<'_>) -> Value {
+        let flags = if node.kubelet_flags.is_empty() {
+            Value::Null
+        } else if self.has_flags_as_map() {
+            json!(node.kubelet_flags)
+        } else {
+            let flags = node.kubelet_flags.iter();
+            flags.map(|(name, value)| json!({ "name": name, "value": value })).collect()
+        };
+        json!({
+            "name": node.name,
+            "criSocket": node.cri_socket,
+            "taints": node.taints,
+            "kubeletExtraArgs": flags,
+        })
+    }
+
     /// Renders the configuration of `kubeadm init` and of its phases.
     pub fn init_config(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd) -> String {
         self.with_tokens(node, etcd, Value::Null)
@@ -154,7 +180,7 @@ impl Settings {
             "kind": "InitConfiguration",
             "bootstrapTokens": tokens,
             "localAPIEndpoint": { "advertiseAddress": node.advertise_address },
-            "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
+            "nodeRegistration": self.node_registration(node),
         });
         let kubelet = yaml::document(&self.kubelet.clone().into());
         format!("{}---\n{kubelet}", two_documents(init, &self.with_etcd(etcd)))
@@ -179,7 +205,7 @@ impl Settings {
                 "caCertHashes": ca_hashes,
                 "token": token,
             } },
-            "nodeRegistration": { "name": node.name, "criSocket": node.cri_socket },
+            "nodeRegistration": self.node_registration(node),
         });
         yaml::document(&without_nulls(join)).into()
     }

@@ -32,6 +32,7 @@ use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::external_etcd::ControlPlane;
 use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
+use super::registration::Registration;
 use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
 use super::turn::NodeHost;
 use crate::attrs::host::ManagedHost;
@@ -63,6 +64,9 @@ attributes! {
         required endpoints: Vec<String>,
         /// The Kubernetes version of a new cluster. Defaults to the version of kubeadm.
         optional kubernetes_version: Option<String> = None,
+        /// The `taints` and `kubelet_flags` for `kubeadm init`, by node name. They must be those of
+        /// the node's `kubeadm_join`.
+        optional node_registration: Option<BTreeMap<String, Registration>> = None,
         /// The host of the node through which other nodes join and leave.
         computed via: Option<ManagedHost> [bookkeeping()],
         /// What joining nodes need to know at plan time.
@@ -203,10 +207,15 @@ impl Resource for KubeadmCluster {
             let mut files = keys.as_ref().map(Keys::files).unwrap_or_default();
             files.extend(declared.files.into_iter().map(|(path, text)| (path, text.into())));
             let cri_socket = Options::of(&after).cri_socket();
+            let registration = cluster.node_registration.as_ref().and_then(|all| all.get(name));
+            let registration = registration.cloned().unwrap_or(Registration::DEFAULT);
+            let facts = plan::facts(&request.config, name);
             let node = NodeSettings {
                 name: Some(name),
                 advertise_address: first_node.address.as_deref(),
                 cri_socket: cri_socket.as_deref(),
+                taints: registration.taints(),
+                kubelet_flags: registration.flags_of_new_node(first_node.address.as_deref(), facts),
             };
             let config = settings.init_config(&node, &ExternalEtcd::new(cluster.endpoints));
             files.insert(node::INIT_CONFIG.into(), config.into());

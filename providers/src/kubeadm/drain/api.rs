@@ -1,4 +1,4 @@
-//! Sends the requests of a drain to the API server of a host.
+//! Sends the requests that drain or change a node to the API server of a host.
 
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::cordon::{self, Ready, Scheduling};
 use super::pods::{Pod, Pods};
+use crate::kube::taint::TaintChange;
 use crate::kubeadm::api_client::{self, Client, Route, response_body};
 use crate::kubeadm::health::{object_in, why_unusable};
 use crate::kubeadm::paging;
@@ -42,6 +43,8 @@ pub enum NodeChange {
     GiveUp(String),
     /// Uncordons it.
     Uncordon(String),
+    /// Changes its taints.
+    Taint(String, TaintChange),
 }
 
 impl NodeQuery {
@@ -66,7 +69,8 @@ pub(in crate::kubeadm) fn decode<T: DeserializeOwned>(reply: Option<&Reply>) -> 
 impl NodeChange {
     /// Returns the name of the node.
     pub fn node(&self) -> &str {
-        let (Self::Drain(name) | Self::GiveUp(name) | Self::Uncordon(name)) = self;
+        let (Self::Drain(name) | Self::GiveUp(name) | Self::Uncordon(name) | Self::Taint(name, _)) =
+            self;
         name
     }
 
@@ -80,6 +84,7 @@ impl NodeChange {
             }
             NodeChange::GiveUp(_) if Scheduling::of(node).ready != Ready::True => {}
             NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => cordon::end(node),
+            NodeChange::Taint(_, change) => change.edit(node),
         }
         Vec::new()
     }
@@ -89,6 +94,7 @@ impl NodeChange {
         let (verb, attempts) = match self {
             NodeChange::Drain(_) => ("Draining", 1),
             NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => ("Uncordoning", MAX_ATTEMPTS),
+            NodeChange::Taint(..) => ("Changing the taints of", MAX_ATTEMPTS),
         };
         let mut failure = String::new();
         for _ in 0..attempts {

@@ -226,6 +226,7 @@ impl ReadingRequest {
             name: Some(&self.name),
             advertise_address: Some(self.address.as_deref().unwrap_or(ANY_ADDRESS)),
             cri_socket: Some(ANY_SOCKET),
+            ..NodeSettings::default()
         };
         let mut etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
         // kubeadm adds a volume for etcd files that are outside the certificate directory.

@@ -446,6 +446,7 @@ impl Procedure<'_> {
             name: Some(&self.node.node_name),
             advertise_address: self.node.address.as_deref(),
             cri_socket: self.node.cri_socket.as_deref(),
+            ..NodeSettings::default()
         };
         let config = settings.init_config(&node, &ExternalEtcd::new(self.node.endpoints.clone()));
         let content = Content::Plain(config.as_bytes().into());

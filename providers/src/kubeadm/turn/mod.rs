@@ -18,12 +18,13 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
 use quorate_engine::world::{Host, Reply, Step};
 
-use self::survey::{ApiServer, CONTROL_PLANE_TAINT};
+use self::survey::ApiServer;
 use super::declared::release_of;
 use super::drain::cordon::{Cordon, Ready, Scheduling};
 use super::health::{Part, Parts, gate};
 use super::node::API_SERVER;
 use super::{drain, restart};
+use crate::kube::taint::CONTROL_PLANE_TAINT;
 
 pub use self::survey::{NodeHost, Nodes, Survey};
 

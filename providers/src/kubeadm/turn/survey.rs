@@ -7,14 +7,12 @@ use quorate_engine::world::{Host, Look, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::kube::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::api_client;
 use crate::kubeadm::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::drain::{self, NodeQuery, Pods};
 use crate::kubeadm::health::{self, NodeHealth, Parts, Readiness};
 use crate::kubeadm::status::Kubernetes;
-
-/// The taint that kubeadm gives a control plane node.
-pub(super) const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
 
 /// A node, and where it runs.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,6 +36,8 @@ pub struct Nodes {
     pub nodes: Vec<NodeHost>,
     /// The names of those whose hosts are unreachable or excluded.
     pub unusable: BTreeSet<String>,
+    /// See [`Kubernetes::untainted`].
+    pub untainted: Vec<String>,
 }
 
 impl Nodes {
@@ -53,6 +53,7 @@ impl Nodes {
             is_managed: cluster.is_managed,
             nodes: nodes.collect(),
             unusable: BTreeSet::new(),
+            untainted: cluster.untainted.clone(),
         }
     }
 
@@ -92,7 +93,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Returns what a healthy cluster with kubeadm's taints would report, without any pods.
+    /// Returns what a healthy cluster would report, without any pods.
     pub(in crate::kubeadm) fn assumed(cluster: &Nodes) -> Survey {
         let mut survey = Survey::default();
         for name in &cluster.unusable {
@@ -100,7 +101,7 @@ impl Survey {
         }
         for node in &cluster.nodes {
             let mut taints = BTreeSet::new();
-            if node.is_control_plane {
+            if node.is_control_plane && !cluster.untainted.contains(&node.name) {
                 taints.insert(CONTROL_PLANE_TAINT.to_owned());
             }
             let scheduling = Scheduling { ready: Ready::True, cordon: None, taints };

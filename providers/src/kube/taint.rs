@@ -1,0 +1,145 @@
+//! The taints of a Node, in the notation of `kubectl taint`.
+
+use std::fmt;
+use std::str::FromStr;
+
+use regex::Regex;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+/// The key of the taint that kubeadm gives a control plane node.
+pub(crate) const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
+/// A key without its prefix, or a value. (kubernetes.io: "Labels and Selectors")
+const NAME: &str = "[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?";
+const DNS_LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+
+/// What a taint does to the pods that do not tolerate it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Effect {
+    NoSchedule,
+    PreferNoSchedule,
+    NoExecute,
+}
+
+/// A valid taint. It serializes as in a Node object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Taint {
+    key: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    value: String,
+    effect: Effect,
+}
+
+impl Taint {
+    /// Returns the taint that kubeadm gives a control plane node.
+    pub(crate) fn of_control_plane() -> Taint {
+        let key = CONTROL_PLANE_TAINT.to_owned();
+        Taint { key, value: String::new(), effect: Effect::NoSchedule }
+    }
+
+    /// Returns true if the taint also deletes running pods.
+    pub(crate) fn evicts(&self) -> bool {
+        self.effect == Effect::NoExecute
+    }
+
+    /// A Node has at most one taint for each key and effect.
+    pub(crate) fn conflicts_with(&self, other: &Taint) -> bool {
+        self.key == other.key && self.effect == other.effect
+    }
+}
+
+impl FromStr for Taint {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Taint, String> {
+        let invalid = || {
+            format!(
+                "{text:?} is not a taint such as \"KEY=VALUE:NoSchedule\". The other effects are \
+                 PreferNoSchedule and NoExecute"
+            )
+        };
+        let (pair, effect) = text.split_once(':').ok_or_else(invalid)?;
+        let effect = Effect::deserialize(json!(effect)).map_err(|_| invalid())?;
+        let pattern = format!(r"^({DNS_LABEL}(\.{DNS_LABEL})*/)?{NAME}(=({NAME})?)?$");
+        if !Regex::new(&pattern).is_ok_and(|regex| regex.is_match(pair)) {
+            return Err(invalid());
+        }
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        Ok(Taint { key: key.to_owned(), value: value.to_owned(), effect })
+    }
+}
+
+impl fmt::Display for Taint {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Taint { key, value, effect } = self;
+        let separator = if value.is_empty() { "" } else { "=" };
+        write!(f, "{key}{separator}{value}:{effect:?}")
+    }
+}
+
+/// A change of some taints of a node. Those of controllers and operators stay.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct TaintChange {
+    pub(crate) removed: Vec<Taint>,
+    pub(crate) added: Vec<Taint>,
+}
+
+impl TaintChange {
+    /// Returns `None` if both lists have the same taints.
+    pub(crate) fn between(old: &[Taint], new: &[Taint]) -> Option<TaintChange> {
+        let removed: Vec<_> = old.iter().filter(|taint| !new.contains(taint)).cloned().collect();
+        let added: Vec<_> = new.iter().filter(|taint| !old.contains(taint)).cloned().collect();
+        if removed.is_empty() && added.is_empty() {
+            return None;
+        }
+        Some(TaintChange { removed, added })
+    }
+
+    /// Changes a Node object. Unlike `kubectl taint`, this can be repeated.
+    pub(crate) fn edit(&self, node: &mut Json) {
+        let Some(Json::Object(spec)) = node.get_mut("spec") else { return };
+        let mut taints = spec.get("taints").and_then(Json::as_array).cloned().unwrap_or_default();
+        taints.retain(|found| {
+            let Ok(found) = Taint::deserialize(found) else { return true };
+            !self.removed.iter().chain(&self.added).any(|taint| taint.conflicts_with(&found))
+        });
+        taints.extend(self.added.iter().map(|taint| json!(taint)));
+        spec.insert("taints".to_owned(), taints.into());
+    }
+}
+
+impl fmt::Display for TaintChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let removed = self.removed.iter().map(|taint| format!("remove {taint}"));
+        let added = self.added.iter().map(|taint| format!("add {taint}"));
+        f.write_str(&removed.chain(added).collect::<Vec<_>>().join(", "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_taints_that_kubernetes_accepts_are_parsed() {
+        for text in ["a:NoSchedule", "example.org/gpu=A_1:NoExecute", "a=b:PreferNoSchedule"] {
+            assert_eq!(text.parse::<Taint>().unwrap().to_string(), text);
+        }
+        for text in ["a", "a:noschedule", ":NoSchedule", "a b:NoSchedule", "A/b:NoSchedule"] {
+            assert!(text.parse::<Taint>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn change_keeps_other_taints_and_can_be_repeated() {
+        let [old, new, other] = ["a=1:NoSchedule", "a=2:NoSchedule", "a:NoExecute"]
+            .map(|text| text.parse::<Taint>().unwrap());
+        let mut node = json!({ "spec": { "taints": [old, other] } });
+        let expected = json!([other, new]);
+        let change = TaintChange::between(&[old], &[new]).unwrap();
+        for _ in 0..2 {
+            change.edit(&mut node);
+            assert_eq!(node["spec"]["taints"], expected);
+        }
+    }
+}
