@@ -23,6 +23,8 @@ use super::machine::Stream;
 
 /// The maximum size of a response body.
 const BODY_LIMIT: usize = 1 << 20;
+/// The same for Prometheus metrics, which have no pages. An idle API server's exceed a megabyte.
+const METRICS_LIMIT: usize = 32 << 20;
 
 /// The address of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -137,7 +139,8 @@ impl Connection {
         let response = response.map_err(|error| from_hyper_error(&error))?;
         let status = response.status().as_u16();
         let mut body = Vec::new();
-        let mut rest = Limited::new(response.into_body(), BODY_LIMIT);
+        let limit = if self.endpoint.path == "/metrics" { METRICS_LIMIT } else { BODY_LIMIT };
+        let mut rest = Limited::new(response.into_body(), limit);
         // A body that the limit or the server truncates is returned as far as it was received.
         while let Some(Ok(frame)) = rest.frame().await {
             body.extend_from_slice(frame.data_ref().map_or(&[], |bytes| &bytes[..]));
