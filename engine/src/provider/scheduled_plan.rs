@@ -51,6 +51,8 @@ pub struct ScheduledPlan<'a> {
     pub precedes: &'a dyn Fn(Job, Job) -> bool,
     /// Returns true for a host that is unreachable and no longer in the configuration.
     pub is_lost: &'a dyn Fn(&Host) -> bool,
+    /// See [`super::PlanRequest::is_part_of_restore`].
+    pub is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.
     pub now: i64,
 }

@@ -34,6 +34,7 @@ pub(super) fn violation(
         object
     });
     let plan = ScheduledPlan {
+        is_part_of_restore: false,
         objects: objects.collect(),
         clusters: clusters.iter().cloned().map(Arc::new).collect(),
         precedes: &|first, then| matches!((first, then), (Job::Object(a), Job::Object(b)) if a < b),

@@ -91,8 +91,14 @@ impl Scope<'_> {
         };
         let clusters = distinct(clusters);
         let is_lost = &|host: &Host| targeting.is_lost(host);
-        let plan =
-            ScheduledPlan { objects, clusters, precedes: &precedes, is_lost, now: inputs.now };
+        let plan = ScheduledPlan {
+            objects,
+            clusters,
+            precedes: &precedes,
+            is_lost,
+            is_part_of_restore: planning.plan.options.is_part_of_restore,
+            now: inputs.now,
+        };
         let findings = verifier(&plan).into_iter();
         let findings = findings.map(|finding| with_replace_command(finding, &planning.plan));
         (findings.collect(), safeguarder(&plan))

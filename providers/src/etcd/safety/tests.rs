@@ -168,7 +168,14 @@ fn with_plan<T>(
     let precedes = |a, b| is_ordered && matches!((a, b), (Job::Object(a), Job::Object(b)) if a < b);
     let objects = scheduled.collect();
     let clusters = clusters.into_iter().map(Arc::new).collect();
-    check(&ScheduledPlan { objects, clusters, precedes: &precedes, is_lost: &|_| false, now: 0 })
+    check(&ScheduledPlan {
+        objects,
+        clusters,
+        precedes: &precedes,
+        is_lost: &|_| false,
+        is_part_of_restore: false,
+        now: 0,
+    })
 }
 
 #[test]
