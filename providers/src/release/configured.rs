@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorate_engine::diag::Diagnostics;
+use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::evaluation::validate::validate;
 use quorate_engine::provider::schema::Schema;
@@ -33,6 +33,27 @@ impl ConfiguredVersion {
         // `validate` and `plan` report the errors. A restore needs `init` to work despite them.
         let _ = validate(&inputs, &mut Diagnostics::default());
         found.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Returns a version from the command line.
+    ///
+    /// # Errors
+    /// Fails if the version or the mirror is not valid.
+    pub fn new(
+        product: Product,
+        version: &str,
+        mirror: Option<&str>,
+    ) -> Result<ConfiguredVersion, Diagnostic> {
+        let problem = product.objection_to_version(version).or_else(|| no_mirror(&mirror?.into()));
+        if let Some(problem) = problem {
+            let detail = format!("Cannot fetch {product}: {problem}.");
+            return Err(Diagnostic::error("Invalid value", detail));
+        }
+        Ok(ConfiguredVersion {
+            product,
+            version: version.to_owned(),
+            mirror: mirror.map(str::to_owned),
+        })
     }
 
     fn of(product: Product, config: &Value) -> Option<ConfiguredVersion> {

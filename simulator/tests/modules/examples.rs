@@ -38,8 +38,11 @@ fn in_dirs(hcl: &str, hosts: &Path) -> String {
 
 #[tokio::test]
 async fn every_example_is_planned() {
-    // `gitops` is a repository of several configurations and has its own test.
-    for name in all("examples").iter().filter(|name| *name != "gitops") {
+    // `gitops` is a repository of several configurations and has its own test. `three-machines`
+    // is applied by `machines::shared`.
+    for name in
+        all("examples").iter().filter(|name| !["gitops", "three-machines"].contains(&name.as_str()))
+    {
         let bench = Bench::new();
         let hcl = file(&format!("examples/{name}/main.hcl"));
         let hcl = in_dirs(&hcl, &bench.dir.path().join("hosts"));

@@ -13,16 +13,21 @@ use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
 use quorate_operations::health::preflight;
+use quorate_providers::host::routes::{self, Route};
 use quorate_providers::modules::{Runner, runner_for};
 use quorate_providers::release::DEFAULT_VERSION;
 
 use super::kubernetes::KubernetesArgs;
+use super::layout::{HARDENING, HARDENING_FILE, Layout};
 use crate::commands::status::ssh_host;
 use crate::files::releases;
 use crate::process::context::{Context, Stop};
 use crate::run::session::with_hosts;
 
-const CONFIGURATION: &str = "main.hcl";
+/// The name of the generated file.
+pub const CONFIGURATION: &str = "main.hcl";
+/// The input that schedules snapshots.
+pub const SNAPSHOTS: &str = r#"snapshots = { schedule = "daily", keep = 7 }"#;
 const IGNORE_FILE: &str = ".gitignore";
 const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
 output "endpoints" {
@@ -48,7 +53,7 @@ pub struct EtcdArgs {
 #[derive(Clone, Debug)]
 pub struct MemberArg {
     pub name: String,
-    user: Option<String>,
+    pub user: Option<String>,
     pub address: IpAddr,
     dns_name: Option<String>,
 }
@@ -93,6 +98,11 @@ fn resolve(name: &str) -> Result<IpAddr, String> {
 }
 
 impl MemberArg {
+    /// Returns true if one of the `others` has the same name, user and address.
+    pub fn is_among(&self, others: &[MemberArg]) -> bool {
+        others.iter().any(|other| other.name == self.name && other.host() == self.host())
+    }
+
     /// Returns the SSH destination.
     pub fn host(&self) -> String {
         let user = self.user.as_ref().map(|user| format!("{user}@"));
@@ -100,7 +110,49 @@ impl MemberArg {
     }
 }
 
-/// Probes the hosts to choose a runner, fetches the etcd release, then writes the configuration.
+/// What the hosts decide about the configuration.
+struct Probed {
+    /// The facts of the members' hosts.
+    facts: Vec<Value>,
+    runner: Runner,
+    /// The routes of the Kubernetes nodes.
+    routes: Vec<Route>,
+}
+
+/// Queries the hosts, and warns about what they lack.
+fn probe(
+    context: &mut Context,
+    members: &[MemberArg],
+    etcd: &EtcdArgs,
+    kubernetes: &KubernetesArgs,
+) -> Result<Probed, Stop> {
+    // The kubelet of a node belongs to kubeadm, and cannot run a member.
+    let needs_systemd =
+        etcd.etcd_package || etcd.etcd_mirror.is_some() || kubernetes.shares_machine_with(members);
+    with_hosts(None, async |hosts, _| {
+        let targets: Vec<_> =
+            members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
+        let nodes: Vec<_> = kubernetes.machines().map(|node| ssh_host(&node.host())).collect();
+        let all = targets.iter().map(|(host, _)| host).chain(&nodes);
+        let asks = all.map(|host| hosts.ask(host, vec![Query::Facts]));
+        let mut facts = facts(join_all(asks).await)?;
+        // The nodes only had to be reachable. The members' hosts decide how etcd runs.
+        facts.truncate(members.len());
+        let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
+        let has_release = runner == Runner::Systemd && !etcd.etcd_package;
+        // These are warnings, because the inputs that they name belong in the generated file.
+        let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
+        let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
+        unmet.extend(
+            kubernetes.check(hosts).await.into_iter().map(|error| error.help(help.clone())),
+        );
+        unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
+        let routes = join_all(nodes.iter().map(|host| routes::read(hosts, host))).await.concat();
+        Ok(Probed { facts, runner, routes })
+    })
+}
+
+/// Probes the hosts, fetches the releases, then writes the configuration.
 pub fn write(
     context: &mut Context,
     members: &[MemberArg],
@@ -108,44 +160,24 @@ pub fn write(
     kubernetes: &KubernetesArgs,
 ) -> Result<(), Stop> {
     let user = user_of(members)?;
-    let nodes = kubernetes.nodes.as_slice();
-    let node_users = nodes.iter().map(|node| node.user.as_deref());
-    let node_user = common_user(node_users, "nodes", "the generated configuration")?;
-    check_unique(&[members, nodes].concat())?;
-    let needs_systemd = etcd.etcd_package || etcd.etcd_mirror.is_some();
-    let (facts, runner) = with_hosts(None, async |hosts, _| {
-        let targets: Vec<_> =
-            members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
-        let all: Vec<_> = members.iter().chain(nodes).map(|arg| ssh_host(&arg.host())).collect();
-        let asks = all.iter().map(|host| hosts.ask(host, vec![Query::Facts]));
-        let mut facts = facts(join_all(asks).await)?;
-        // The nodes only had to be reachable. The members' hosts decide how etcd runs.
-        facts.truncate(members.len());
-        let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
-        let has_release = runner == Runner::Systemd && !etcd.etcd_package;
-        // These are warnings, because the inputs that they name belong in the file written below.
-        let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
-        let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
-        unmet.extend(
-            kubernetes.check(hosts).await.into_iter().map(|error| error.help(help.clone())),
-        );
-        unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
-        Ok((facts, runner))
-    })?;
+    check_machines(members, kubernetes)?;
+    let Probed { facts, runner, routes } = probe(context, members, etcd, kubernetes)?;
     // A download adds checksums to the lock file, which no operator would review.
     let may_download = !context.environment.is_unattended;
     if matches!(runner, Runner::Systemd) && !etcd.etcd_package && may_download {
         fetch_release(context, &facts, etcd.etcd_mirror.as_deref())?;
     }
-    let kubernetes = kubernetes.module(node_user);
-    let inputs = production_inputs(runner, etcd, kubernetes.is_some());
-    let text = configuration(members, user, runner, &inputs, kubernetes.as_deref());
-    create_file(CONFIGURATION, &text)?;
     let version = if etcd.etcd_package { "from the distribution" } else { DEFAULT_VERSION };
     let supervisor = if matches!(runner, Runner::Kubelet) { "kubelet" } else { "systemd" };
-    let more = if kubernetes.is_some() { ", and kubeadm sets up Kubernetes" } else { "" };
-    let created = format!("Created {CONFIGURATION}: {supervisor} runs etcd {version}{more}.");
-    context.ui.line(created)?;
+    let created = format!("Created {CONFIGURATION}: {supervisor} runs etcd {version}");
+    if kubernetes.nodes.is_empty() {
+        let inputs = production_inputs(runner, etcd);
+        create_file(CONFIGURATION, &configuration(members, user, runner, &inputs))?;
+        context.ui.line(format_args!("{created}."))?;
+    } else {
+        let subnets = kubernetes.choose_subnets(members, &routes)?;
+        write_layout(context, &Layout { members, etcd, runner, kubernetes, subnets }, &created)?;
+    }
     if !Path::new(IGNORE_FILE).exists() {
         create_file(IGNORE_FILE, IGNORED)?;
         context
@@ -153,6 +185,22 @@ pub fn write(
             .line(format_args!("Created {IGNORE_FILE}, which keeps the state out of Git."))?;
     }
     Ok(context.ui.line("")?)
+}
+
+/// Writes the files of a cluster with Kubernetes. `created` is what to say about its etcd.
+fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Result<(), Stop> {
+    layout.kubernetes.lock_release(context)?;
+    create_file(CONFIGURATION, &layout.configuration())?;
+    create_file(HARDENING_FILE, HARDENING)?;
+    let (version, pods) = (layout.kubernetes.version(), layout.subnets.pods);
+    for line in [
+        format!("{created}, and kubeadm sets up Kubernetes {version}."),
+        format!("The pod subnet is {pods}. It is permanent after the first apply."),
+        format!("Created {HARDENING_FILE}, with the audit log and other CIS settings."),
+    ] {
+        context.ui.line(line)?;
+    }
+    Ok(())
 }
 
 /// Fetches the release for each host's architecture, so that a missing one is reported at once.
@@ -196,6 +244,19 @@ pub fn common_user<'u>(
     Err(Diagnostic::error("Different SSH users", detail).help(help))
 }
 
+/// Checks that each machine has one name, address and user, whatever its roles are.
+pub fn check_machines(
+    members: &[MemberArg],
+    kubernetes: &KubernetesArgs,
+) -> Result<(), Diagnostic> {
+    let users = kubernetes.machines().map(|node| node.user.as_deref());
+    common_user(users, "nodes", "the generated configuration")?;
+    let mut nodes: Vec<MemberArg> = kubernetes.machines().cloned().collect();
+    check_unique(&nodes)?;
+    nodes.retain(|node| !node.is_among(members));
+    check_unique(&[members, &nodes].concat())
+}
+
 /// Rejects duplicate names and addresses. In the configuration, the last duplicate would win.
 fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
     let mut names = BTreeSet::new();
@@ -208,7 +269,8 @@ fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
         } else {
             continue;
         };
-        let help = "Give each member and each node a unique name and address.";
+        let help = "Give each machine a unique name and address. For a member that is a node too, \
+                    repeat the same NAME=[USER@]ADDRESS.";
         return Err(Diagnostic::error("Duplicate host", detail).help(help));
     }
     Ok(())
@@ -228,7 +290,7 @@ fn facts(replies: Vec<Result<Vec<Reply>, WorldError>>) -> Result<Vec<Value>, Sto
 }
 
 /// Returns the module inputs that a production cluster needs, each with a comment.
-fn production_inputs(runner: Runner, etcd: &EtcdArgs, has_kubernetes: bool) -> String {
+fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
     let mut text = String::new();
     let mut add = |comment: &str, input: &str| text += &format!("\n  # {comment}\n  {input}\n");
     if !etcd.etcd_package {
@@ -236,30 +298,22 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs, has_kubernetes: bool) -> S
         add(comment, &format!("etcd_version = {DEFAULT_VERSION:?}"));
     }
     if let Some(mirror) = &etcd.etcd_mirror {
-        let input = format!("etcd_mirror = {mirror:?}").replace("${", "$${").replace("%{", "%%{");
+        let input = format!("etcd_mirror = {}", literal(mirror));
         add("The source of the release. Its checksums are pinned in quorate.lock.", &input);
     }
     // Static pods are meant for Kubernetes, whose API server compacts etcd.
-    if matches!(runner, Runner::Systemd) && !has_kubernetes {
+    if matches!(runner, Runner::Systemd) {
         let comment = "Discards history after 8 hours. Remove this if Kubernetes uses the cluster.";
         add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
     }
     let comment =
         "Daily snapshots on each host. Add `s3` or `copy` to store them off the hosts too.";
-    add(comment, r#"snapshots = { schedule = "daily", keep = 7 }"#);
+    add(comment, SNAPSHOTS);
     text
 }
 
-/// Returns the text of the file. `more` are further inputs of the etcd module, and `kubernetes` is
-/// the call of the module that uses it.
-fn configuration(
-    members: &[MemberArg],
-    user: Option<&str>,
-    runner: Runner,
-    more: &str,
-    kubernetes: Option<&str>,
-) -> String {
-    let clients = kubernetes.unwrap_or(ENDPOINTS_OUTPUT);
+/// Returns the file for a cluster without Kubernetes. `more` are further inputs of its module.
+fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more: &str) -> String {
     let width = members.iter().map(|member| quoted(&member.name).len()).max().unwrap_or_default();
     let row = |member: &MemberArg| {
         let name = member.dns_name.as_ref().map(|name| format!(" # {name}")).unwrap_or_default();
@@ -278,10 +332,15 @@ fn configuration(
 {members}  }}
 {more}}}
 
-{clients}"#,
+{ENDPOINTS_OUTPUT}"#,
         runner.module(),
         user.unwrap_or_default()
     )
+}
+
+/// Quotes a string, so that HCL does not take it for a template.
+pub fn literal(text: &str) -> String {
+    format!("{text:?}").replace("${", "$${").replace("%{", "%%{")
 }
 
 /// Quotes an object key unless it is an identifier.
@@ -323,8 +382,7 @@ mod tests {
                 &members,
                 user,
                 runner,
-                &production_inputs(runner, &EtcdArgs::default(), false),
-                None,
+                &production_inputs(runner, &EtcdArgs::default()),
             );
             let source = Sources::default().add(CONFIGURATION, text.as_str());
             assert_eq!(syntax::format(&text, source).unwrap(), text);
@@ -346,9 +404,9 @@ mod tests {
             (Runner::Systemd, mirror, [true; 4]),
             (Runner::Systemd, package, [false, false, true, true]),
         ] {
-            let text = production_inputs(runner, &etcd, false);
+            let text = production_inputs(runner, &etcd);
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
-            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text, None);
+            let text = configuration(&members(&["a=10.0.0.6"]), None, runner, &text);
             assert_valid([(CONFIGURATION, text)].into_iter().collect());
         }
     }
@@ -360,37 +418,13 @@ mod tests {
     }
 
     #[test]
-    fn command_in_the_readme_writes_the_example_in_the_readme() {
-        #[derive(clap::Parser)]
-        struct Init {
-            #[command(flatten)]
-            args: crate::commands::init::migrate::InitArgs,
-        }
-        let readme = include_str!("../../../README.md");
-        let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
-        let command = block("```sh\nquorate init ").replace(" -", " --").replace('\\', "");
-        let command = ["init"].into_iter().chain(command.split_whitespace());
-        let args = <Init as clap::Parser>::parse_from(command).args;
-
-        let user = user_of(&args.members).unwrap();
-        let inputs = production_inputs(Runner::Systemd, &args.etcd, true);
-        let kubernetes = args.kubernetes.module(user);
-        let text =
-            configuration(&args.members, user, Runner::Systemd, &inputs, kubernetes.as_deref());
-        assert_eq!(words(&text), words(block("```hcl\n")));
-        let source = Sources::default().add(CONFIGURATION, text.as_str());
-        assert_eq!(syntax::format(&text, source).unwrap(), text);
-        assert_valid([(CONFIGURATION, text)].into_iter().collect());
-    }
-
-    #[test]
     fn gitops_template_has_the_settings_that_init_writes() {
         let template = include_str!("../../../examples/gitops/shared/main.hcl");
         // A cluster of the template can add its own flags.
         let template = template.replace("merge(", "").replace(", var.extra_args)", "");
         let template = words(&template).join(" ");
         assert!(template.contains(Runner::Systemd.module()), "{template}");
-        for input in production_inputs(Runner::Systemd, &EtcdArgs::default(), false).lines() {
+        for input in production_inputs(Runner::Systemd, &EtcdArgs::default()).lines() {
             assert!(template.contains(&words(input).join(" ")), "{input}");
         }
     }

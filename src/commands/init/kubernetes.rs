@@ -1,19 +1,25 @@
-//! The options of `init` for Kubernetes, and the module call that it writes for them.
+//! The options of `init` for Kubernetes, and their checks.
 
 use std::net::{IpAddr, SocketAddr};
 
 use clap::Args as ClapArgs;
-use quorate_engine::diag::Diagnostic;
+use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::world::{Look, join_all};
 use quorate_operations::health::new_nodes;
+use quorate_providers::host::routes::Route;
+use quorate_providers::kubeadm::subnets::{Subnets, address_in};
+use quorate_providers::release::{ConfiguredVersion, DEFAULT_KUBERNETES_VERSION, Product};
 
-use super::configuration::{MemberArg, quoted};
+use super::configuration::MemberArg;
 use crate::commands::status::ssh_host;
+use crate::files::releases;
+use crate::process::context::Context;
 
 /// Selects the Kubernetes nodes of a generated configuration.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct KubernetesArgs {
-    /// Also set up Kubernetes, with this control plane node. Repeat the option for each.
+    /// Also set up Kubernetes, with this control plane node, which may be a member too. Repeat the
+    /// option for each.
     #[arg(
         long = "node",
         value_name = "NAME=[USER@]ADDRESS",
@@ -21,9 +27,18 @@ pub struct KubernetesArgs {
         requires_all = ["members", "control_plane_endpoint"]
     )]
     pub nodes: Vec<MemberArg>,
+    /// Add a Kubernetes worker. Without any, the control plane nodes take pods.
+    #[arg(long = "worker", value_name = "NAME=[USER@]ADDRESS", value_parser = node, requires = "nodes")]
+    pub workers: Vec<MemberArg>,
     /// The load balancer or DNS name of the API servers. It cannot be changed later.
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint, requires = "nodes")]
     pub control_plane_endpoint: Option<String>,
+    /// Install this Kubernetes release instead of the default one.
+    #[arg(long, value_name = "VERSION", requires = "nodes")]
+    pub kubernetes_version: Option<String>,
+    /// Fetch the Kubernetes release from this base URL or directory instead of dl.k8s.io.
+    #[arg(long, value_name = "URL|DIR", requires = "nodes")]
+    pub kubernetes_mirror: Option<String>,
 }
 
 /// Returns true for a lowercase DNS name, which is also what a Node may be called.
@@ -60,32 +75,67 @@ impl KubernetesArgs {
     /// Returns an error for each node that lacks something that kubeadm needs.
     pub async fn check(&self, look: &dyn Look) -> Vec<Diagnostic> {
         let checks = self
-            .nodes
-            .iter()
+            .machines()
             .map(async |node| new_nodes::of_defaults(look, &ssh_host(&node.host())).await);
         join_all(checks).await.into_iter().flatten().collect()
     }
 
-    /// Returns the module call, or `None` without nodes.
-    pub fn module(&self, user: Option<&str>) -> Option<String> {
-        let endpoint = self.control_plane_endpoint.as_ref()?;
-        let mut inputs = vec![
-            ("source", "\"builtin:control-plane\"".to_owned()),
-            ("etcd", "module.etcd".to_owned()),
-        ];
-        inputs.extend(user.map(|user| ("host_user", format!("\"{user}\""))));
-        inputs.push(("nodes", addresses(&self.nodes)));
-        inputs.push(("control_plane_endpoint", format!("\"{endpoint}\"")));
-        let width = inputs.iter().map(|(name, _)| name.len()).max().unwrap_or_default();
-        let rows: String =
-            inputs.iter().map(|(name, value)| format!("  {name:width$} = {value}\n")).collect();
-        Some(format!("module \"kubernetes\" {{\n{rows}}}\n"))
+    /// Returns the control plane nodes, and then the workers.
+    pub fn machines(&self) -> impl Iterator<Item = &MemberArg> {
+        self.nodes.iter().chain(&self.workers)
     }
-}
 
-fn addresses(nodes: &[MemberArg]) -> String {
-    let entry = |node: &MemberArg| format!("{} = \"{}\"", quoted(&node.name), node.address);
-    format!("{{ {} }}", nodes.iter().map(entry).collect::<Vec<_>>().join(", "))
+    /// Returns true if a member is a node too.
+    pub fn shares_machine_with(&self, members: &[MemberArg]) -> bool {
+        self.machines().any(|node| node.is_among(members))
+    }
+
+    /// Returns the release to install.
+    pub fn version(&self) -> &str {
+        let given = self.kubernetes_version.as_deref();
+        given.unwrap_or(DEFAULT_KUBERNETES_VERSION).trim_start_matches('v')
+    }
+
+    /// Adds the release to the lock file. That precedes the configuration, so that the same command
+    /// can be repeated with another version or mirror.
+    pub fn lock_release(&self, context: &Context) -> Result<(), Diagnostic> {
+        let mirror = self.kubernetes_mirror.as_deref();
+        let version = ConfiguredVersion::new(Product::Kubernetes, self.version(), mirror)?;
+        let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
+        // The warnings come up again when `init` locks the releases of the configuration.
+        let Err(mut error) = store.lock(&version) else { return Ok(()) };
+        error.detail.push_str(" No configuration was written.");
+        if error.kind == Some(ErrorKind::ChecksumMismatch) {
+            return Err(error);
+        }
+        Err(error.help(
+            "Check -kubernetes-version, the network and HTTPS_PROXY, or pass -kubernetes-mirror \
+             with a URL or directory that contains vVERSION/bin/linux/ARCH.",
+        ))
+    }
+
+    /// Chooses subnets that overlap neither the machines, nor their `routes`, nor the endpoint.
+    pub fn choose_subnets(
+        &self,
+        members: &[MemberArg],
+        routes: &[Route],
+    ) -> Result<Subnets, Diagnostic> {
+        let machines = self.machines().chain(members);
+        let mut addresses: Vec<_> =
+            machines.map(|machine| machine.address.to_canonical()).collect();
+        addresses.extend(self.control_plane_endpoint.as_deref().and_then(address_in));
+        if let Some(subnets) = Subnets::choose(&addresses, routes) {
+            return Ok(subnets);
+        }
+        // Some networks send all private ranges to a gateway, whether or not they are in use.
+        let attached: Vec<_> = routes.iter().filter(|route| route.is_attached).cloned().collect();
+        Subnets::choose(&addresses, &attached).ok_or_else(|| {
+            let detail =
+                "The hosts' networks cover all private ranges. No configuration was written.";
+            Diagnostic::error("No subnet is free for pods", detail)
+                .help("Check `ip route` on the hosts, and remove the routes that they do not need.")
+        })
+    }
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 pub mod configuration;
 pub mod kubernetes;
+mod layout;
 pub mod migrate;
 
 use std::path::Path;

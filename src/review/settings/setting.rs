@@ -44,7 +44,7 @@ impl Setting {
         old: Option<&Value>,
         new: Option<&Value>,
     ) -> Vec<Setting> {
-        let [old, new] = [old, new].map(|side| side.filter(|value| is_set(value)));
+        let [old, new] = [old, new].map(|side| side.filter(|value| is_set(attribute, value)));
         if old == new {
             return Vec::new();
         }
@@ -151,7 +151,11 @@ impl fmt::Display for Setting {
     }
 }
 
-fn is_set(value: &Value) -> bool {
+fn is_set(attribute: &str, value: &Value) -> bool {
+    // An empty list takes kubeadm's taint away, so that pods run beside the control plane.
+    if attribute == "taints" {
+        return !value.is_null();
+    }
     // A saved plan has only a placeholder for a sensitive value, and must read the same.
     if value.is_sensitive() {
         return true;

@@ -2,8 +2,10 @@
 
 mod kills;
 mod reboots;
+mod registration;
 mod removals;
 mod runtime;
+mod shared;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,0 +1,40 @@
+locals {
+  # Each is an etcd member and a Kubernetes node. Edit this map to add, replace or remove one.
+  machines = { cp0 = "10.0.0.6", cp1 = "10.0.0.7", cp2 = "10.0.0.8" }
+}
+
+module "etcd" {
+  source        = "builtin:etcd-systemd"
+  host_user     = "root"
+  members       = local.machines
+  etcd_version  = "3.6.17"
+  snapshots     = { schedule = "daily", keep = 7 } # add `s3` or `copy` to keep them off the hosts
+  data_dir      = "/var/lib/quorate-etcd"          # `kubeadm reset` empties /var/lib/etcd
+  unit_settings = { CPUWeight = 10000, IOWeight = 10000, OOMScoreAdjust = -999 }
+}
+
+module "preparation" {
+  source = "builtin:host-preparation"
+  hosts  = module.kubernetes.hosts
+}
+
+module "kubernetes" {
+  source                 = "builtin:control-plane"
+  etcd                   = module.etcd
+  host_user              = "root"
+  nodes                  = local.machines
+  node_registration      = { nodes = { taints = [] } } # the nodes take pods
+  control_plane_endpoint = "10.0.0.100:6443"
+  kubernetes_version     = "1.34.3"
+  encryption_keys        = ["key1"]
+
+  # The locals are in hardening.hcl.
+  files                 = local.files
+  kubelet_configuration = local.kubelet
+  cluster_configuration = {
+    networking        = { podSubnet = "10.244.0.0/16" } # permanent after the first apply
+    apiServer         = local.api_server
+    controllerManager = local.controller_manager
+    scheduler         = local.scheduler
+  }
+}

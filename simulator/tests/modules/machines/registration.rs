@@ -1,0 +1,86 @@
+//! The address, the taints and the kubelet flags of nodes.
+
+use quorate_engine::world::{EffectRequirement, Requirement};
+use serde_json::json;
+
+use super::{Cluster, NONE, assert_fails, without};
+use crate::control_plane::read;
+use crate::text;
+
+const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+
+fn registered(entries: &str) -> String {
+    let module = "module \"kubernetes\" {";
+    without(&[]).replace(module, &format!("{module}\nnode_registration = {{ {entries} }}"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_nodes_register_their_declared_address_flags_and_taints() {
+    let hcl = registered(
+        r#"nodes   = { taints = [], kubelet_flags = { v = 2 } }
+           workers = { taints = ["a=b:NoExecute"] }
+           worker1 = { kubelet_flags = { node-ip = "10.9.9.9" } }"#,
+    );
+    let cluster = Cluster::create(&hcl).await;
+    let tainted = json!([{ "key": "a", "value": "b", "effect": "NoExecute" }]);
+    for (name, flags, taints) in [
+        ("cp0", "--node-ip=10.0.1.1 --v=2", &json!([])),
+        ("cp1", "--node-ip=10.0.1.2 --v=2", &json!([])),
+        ("worker0", "--node-ip=10.0.1.3", &tainted),
+        ("worker1", "--node-ip=10.9.9.9", &tainted),
+    ] {
+        assert_eq!(read(&cluster.host(name), FLAGS), format!("KUBELET_KUBEADM_ARGS={flags:?}\n"));
+        cluster.simulation.workload(|workload| assert_eq!(workload.taints[name], *taints));
+    }
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn taints_converge_without_a_restart_unless_they_evict() {
+    let cluster = Cluster::running().await;
+    let taints = |name: &str| cluster.simulation.workload(|workload| workload.taints[name].clone());
+    let hcl = registered(r#"nodes = { taints = [] }, worker0 = { taints = ["a:NoSchedule"] }"#);
+    assert_eq!(cluster.bench.apply(&hcl).await.steps.len(), 3);
+    assert_eq!(taints("cp1"), json!([]));
+    assert_eq!(taints("worker0")[0]["key"], "a");
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+
+    let evicting = hcl.replace("NoSchedule", "NoExecute");
+    assert_fails(cluster.apply(&evicting).await, &["would delete the pods on worker0"]);
+
+    cluster.bench.apply(&registered("")).await;
+    assert_eq!(taints("cp1")[0]["key"], "node-role.kubernetes.io/control-plane");
+    assert_eq!(taints("worker0"), json!([]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn changed_flag_is_refused_until_the_kubelet_has_it() {
+    let cluster = Cluster::running().await;
+    let worker = cluster.host("worker0");
+    let hcl = registered("worker0 = { kubelet_flags = { v = 2 } }");
+    assert_fails(cluster.apply(&hcl).await, &[FLAGS, "set v to \"2\""]);
+
+    worker.put(FLAGS, 0o644, b"KUBELET_KUBEADM_ARGS=\"--v=2\"\n");
+    let loaded = EffectRequirement::Loaded { program: "kubelet".into(), path: FLAGS.into() };
+    worker.world().unmet.insert(Requirement::InEffect(loaded), "the file is newer");
+    assert_fails(cluster.apply(&hcl).await, &["it started before"]);
+    worker.world().unmet.clear();
+    cluster.apply(&hcl).await.unwrap();
+
+    worker.put(FLAGS, 0o644, b"KUBELET_KUBEADM_ARGS=\"--v=9\"\n");
+    let planned = cluster.bench.plan(&hcl).await;
+    assert_eq!(planned.changes, NONE);
+    assert!(text(&planned.diagnostics).contains("set v to \"2\" (now \"9\")"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn misspelled_registration_is_refused() {
+    let cluster = Cluster::running().await;
+    for (entries, error) in [
+        ("worker9 = {}", "the name of a node"),
+        ("nodes = { taint = [] }", "only `taints`"),
+        ("cp0 = { taints = [\"a\"] }", "is not a taint"),
+    ] {
+        assert_fails(cluster.apply(&registered(entries)).await, &[error]);
+    }
+}

@@ -1,0 +1,243 @@
+//! The layout that `init` writes: each machine is an etcd member and a node that takes pods.
+
+use quorate_engine::scope::Goal;
+use quorate_operations::backup::snapshot_file::Snapshot;
+use quorate_operations::restore::{ClusterToRestore, Request};
+use quorate_simulator::{API_SERVER, fake_hosts};
+use quorate_transport::fake::HostFault;
+use tokio::sync::OnceCell;
+
+use super::{CONTAINERD, Cluster, NONE, assert_fails, reboot, restart};
+use crate::cluster::{facts, healthy_host, simulated};
+use crate::control_plane::read;
+use crate::fixture::Fixture;
+use crate::restore_command::Session;
+use crate::{Bench, file, text};
+
+/// The machine `cpN` has the address `10.0.0.1N`.
+const ALL: [&str; 6] = ["cp0", "cp1", "cp2", "cp3", "cp4", "cp5"];
+const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
+const REPLACED: [&str; 3] = ["cp1", "cp2", "cp3"];
+const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
+
+fn address(name: &str) -> String {
+    name.replace("cp", "10.0.0.1")
+}
+
+/// Returns the example with these machines, on fake hosts.
+fn config(names: &[&str]) -> String {
+    let machines: String =
+        names.iter().map(|name| format!("{name} = {:?}, ", address(name))).collect();
+    let main = file("examples/three-machines/main.hcl")
+        .replace(r#"cp0 = "10.0.0.6", cp1 = "10.0.0.7", cp2 = "10.0.0.8""#, &machines)
+        .replace("host_user", "hosts")
+        .replace("\"root\"", "data.host.fake")
+        .replace("data_dir", "key_algorithm = \"ECDSA-P256\"\ndata_dir");
+    let hosts = r#"
+        data "host" "fake" {
+          for_each  = local.machines
+          name      = each.key
+          transport = "fake"
+          address   = each.key
+        }"#;
+    main + &file("examples/three-machines/hardening.hcl") + hosts
+}
+
+impl Cluster {
+    fn empty() -> Cluster {
+        let (fakes, simulation) = simulated();
+        let cluster = Cluster { bench: Bench::with(fake_hosts(fakes.clone())), fakes, simulation };
+        for name in ALL {
+            cluster.install(name);
+        }
+        cluster
+    }
+
+    /// Returns the cluster on [`THREE`], with a pod on `cp0`.
+    async fn shared() -> Cluster {
+        static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
+        let create = async || {
+            let cluster = Cluster::empty();
+            cluster.converge(&THREE).await;
+            Fixture::of(&cluster.bench, cluster.fakes, cluster.simulation)
+        };
+        let (bench, fakes, simulation) = FIXTURE.get_or_init(create).await.copy();
+        simulation.workload(|workload| workload.add_pod("web", "cp0", Some("ReplicaSet")));
+        Cluster { bench, fakes, simulation }
+    }
+
+    fn install(&self, name: &str) {
+        let host = healthy_host(&self.fakes, name);
+        host.unit(CONTAINERD, "active", "enabled", &[]);
+        let units = ["etcd-snapshot.timer", "etcd-snapshot.service"];
+        host.world().units.extend(units.map(|unit| (unit.to_owned(), None)));
+    }
+
+    fn reinstall(&self, name: &str) {
+        let host = self.host(name);
+        self.simulation.kill(name);
+        host.world().files.clear();
+        host.world().directories.clear();
+        self.install(name);
+        host.world().facts = Some(facts(&format!("{name}-reinstalled")));
+        self.simulation.revive(name);
+    }
+
+    fn power_off(&self, name: &str) {
+        self.simulation.kill(name);
+        self.host(name).fault(0, HostFault::Unreachable);
+    }
+
+    fn power_on(&self, name: &str) {
+        self.host(name).world().fault = None;
+        self.simulation.revive(name);
+    }
+
+    /// Applies, and asserts that each machine votes and has an API server that uses all members.
+    async fn converge(&self, names: &[&str]) {
+        self.apply(&config(names)).await.unwrap();
+        assert_eq!(self.bench.plan(&config(names)).await.changes, NONE);
+        let mut voters = self.simulation.voters();
+        voters.sort();
+        assert_eq!(voters, names);
+        let urls: Vec<_> =
+            names.iter().map(|name| format!("https://{}:2379", address(name))).collect();
+        for name in names {
+            assert_eq!(self.simulation.api_servers().get(*name), Some(&true), "{name}");
+            let manifest = read(&self.host(name), API_SERVER);
+            assert!(manifest.contains(&format!("={}\n", urls.join(","))), "{name}: {manifest}");
+        }
+    }
+
+    #[track_caller]
+    fn assert_kept_serving(&self) {
+        assert_eq!(self.simulation.quorum_losses(), NONE);
+        self.assert_undisturbed();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_machine_is_replaced_in_one_apply() {
+    let cluster = Cluster::shared().await;
+    cluster.power_off("cp0");
+    assert_eq!(cluster.bench.apply(&config(&THREE)).await.steps, NONE);
+    cluster.converge(&REPLACED).await;
+    cluster.assert_kept_serving();
+    let slice = read(&cluster.host("cp3"), "/etc/systemd/system/etcd.slice");
+    assert_eq!(slice, "[Slice]\nCPUWeight=10000\nIOWeight=10000\n");
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_machine_is_removed_and_cleaned_up_when_it_returns() {
+    let cluster = Cluster::shared().await;
+    cluster.power_off("cp0");
+    cluster.converge(&THREE[1..]).await;
+    cluster.power_on("cp0");
+    cluster.converge(&THREE[1..]).await;
+    assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn running_machine_is_drained_and_replaced_or_removed() {
+    for names in [&REPLACED[..], &THREE[1..]] {
+        let cluster = Cluster::shared().await;
+        cluster.converge(names).await;
+        cluster.assert_kept_serving();
+        assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("cp1")).len(), 1);
+        assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reinstalled_machine_joins_again() {
+    let cluster = Cluster::shared().await;
+    cluster.reinstall("cp0");
+    cluster.converge(&THREE).await;
+    cluster.assert_kept_serving();
+}
+
+#[tokio::test(start_paused = true)]
+async fn machine_gives_up_one_role_and_keeps_the_other() {
+    for (input, is_node) in [("members       = ", true), ("nodes                  = ", false)] {
+        let cluster = Cluster::shared().await;
+        let others = r#"{ for name, value in MAP : name => value if name != "cp0" }"#;
+        let [hosts, machines] =
+            ["data.host.fake", "local.machines"].map(|map| others.replace("MAP", map));
+        let hcl = config(&THREE).replace(
+            &format!("data.host.fake\n  {input}local.machines"),
+            &format!("{hosts}\n  {input}{machines}"),
+        );
+        cluster.apply(&hcl).await.unwrap();
+        assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+        assert_eq!(cluster.simulation.api_servers().get("cp0") == Some(&true), is_node);
+        assert_eq!(cluster.simulation.healthy().contains(&"cp0".to_owned()), !is_node);
+        cluster.assert_kept_serving();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn machines_reboot_once_each_and_not_while_another_is_off() {
+    let cluster = Cluster::shared().await;
+    cluster.roll(restart(&["cp0"])).await.unwrap();
+    cluster.roll(reboot(&[])).await.unwrap();
+    cluster.assert_kept_serving();
+    cluster.power_off("cp2");
+    assert_fails(cluster.roll(reboot(&["cp0"])).await, &["cp2"]);
+    assert_eq!(THREE.map(|name| cluster.host(name).world().reboots), [1; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_is_rebuilt_while_one_machine_is_off() {
+    for (names, off) in [(&ALL[..3], "cp0"), (&ALL[3..], "cp5")] {
+        let cluster = Cluster::shared().await;
+        let key = read(&cluster.host("cp0"), CA_KEY);
+        let is_off = |name: &&str| *name == off || !names.contains(name);
+        for name in THREE {
+            cluster.reinstall(name);
+        }
+        for name in ALL.into_iter().filter(is_off) {
+            cluster.power_off(name);
+        }
+        let path = "../operations/src/backup/snapshot_file/testdata/150-keys.db".into();
+        let snapshot = Some(Snapshot { path, ..cluster.bench.snapshot(1) });
+        let powered_off = THREE.into_iter().filter(is_off).map(str::to_owned).collect();
+        let request =
+            |_: &ClusterToRestore| Request { snapshot, powered_off, ..Request::default() };
+        let mut session = Session::default();
+        let is_complete = cluster.bench.run_restore(&config(names), request, &mut session).await;
+        assert!(is_complete, "{}", text(&session.diagnostics));
+        assert_eq!(cluster.simulation.api_servers().into_values().collect::<Vec<_>>(), [true; 2]);
+
+        cluster.power_on(off);
+        cluster.converge(names).await;
+        assert_eq!(read(&cluster.host(off), CA_KEY), key);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_is_destroyed() {
+    let cluster = Cluster::shared().await;
+    cluster.bench.run(&config(&THREE), Goal::Destroy, true).await;
+    assert!(cluster.simulation.api_servers().is_empty());
+    assert!(cluster.simulation.healthy().is_empty());
+}
+
+#[tokio::test(start_paused = true)]
+async fn overlapping_subnet_is_refused_until_it_is_permanent() {
+    let route = b"eth1 0005F40A 00000000 0001 0 0 0 00FFFFFF 0 0 0\n";
+    let cluster = Cluster::empty();
+    cluster.host("cp2").put("/proc/net/route", 0o444, route);
+    for (subnet, overlapped) in [
+        ("10.244.0.0/16", "overlaps 10.244.5.0/24, which cp2 has"),
+        ("10.0.0.0/16", "overlaps the address 10.0.0.10"),
+        ("10.100.0.0/16", "overlaps `networking.serviceSubnet`"),
+    ] {
+        let hcl = config(&THREE).replace("10.244.0.0/16", subnet);
+        assert_fails(cluster.apply(&hcl).await, &[overlapped]);
+        assert_eq!(cluster.host("cp0").world().done, []);
+    }
+    let cluster = Cluster::shared().await;
+    cluster.host("cp3").put("/proc/net/route", 0o444, route);
+    let planned = cluster.bench.plan(&config(&REPLACED)).await;
+    assert!(text(&planned.diagnostics).contains("which cp3 has"));
+}

@@ -1,0 +1,212 @@
+//! The files that `init` writes for etcd with Kubernetes.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::source::Sources;
+use quorate_engine::syntax;
+use quorate_providers::kubeadm::subnets::Subnets;
+use quorate_providers::modules::Runner;
+use quorate_providers::release::DEFAULT_VERSION;
+
+use super::configuration::{CONFIGURATION, EtcdArgs, MemberArg, SNAPSHOTS, literal, quoted};
+use super::kubernetes::KubernetesArgs;
+
+/// The name of the file with the audit log and the other CIS settings.
+pub const HARDENING_FILE: &str = "hardening.hcl";
+/// Its content.
+pub const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");
+
+const PREPARATION: &str = r#"module "preparation" {
+  source = "builtin:host-preparation"
+  hosts  = module.kubernetes.hosts
+}
+"#;
+
+/// The inputs of a member that shares its machine with pods. Its weights are the largest, and the
+/// kernel kills any pod first when memory runs out.
+const SHARED_INPUTS: [&str; 2] = [
+    r#"data_dir = "/var/lib/quorate-etcd" # `kubeadm reset` empties /var/lib/etcd"#,
+    "unit_settings = { CPUWeight = 10000, IOWeight = 10000, OOMScoreAdjust = -999 }",
+];
+
+/// The machines of a new cluster, and what was chosen for them.
+pub struct Layout<'a> {
+    pub members: &'a [MemberArg],
+    pub etcd: &'a EtcdArgs,
+    pub runner: Runner,
+    pub kubernetes: &'a KubernetesArgs,
+    pub subnets: Subnets,
+}
+
+impl Layout<'_> {
+    /// Returns the content of `main.hcl`.
+    pub fn configuration(&self) -> String {
+        let mut blocks = Vec::new();
+        if self.are_members_the_nodes() {
+            let comment = "# Each is an etcd member and a Kubernetes node. Edit this map to add, \
+                           replace or remove one.";
+            let machines = format!("machines = {}", addresses(self.members));
+            blocks.push(block("locals", &[comment.to_owned(), machines]));
+        }
+        blocks.extend([self.etcd_module(), PREPARATION.to_owned(), self.kubernetes_module()]);
+        let text = blocks.join("\n");
+        // `init` loads the file next, and would report a syntax error with its line.
+        syntax::format(&text, Sources::default().add(CONFIGURATION, text.as_str())).unwrap_or(text)
+    }
+
+    fn are_members_the_nodes(&self) -> bool {
+        let names = |machines: &[MemberArg]| -> BTreeSet<String> {
+            machines.iter().map(|machine| machine.name.clone()).collect()
+        };
+        names(self.members) == names(&self.kubernetes.nodes)
+    }
+
+    /// Returns the lines for the SSH user and for the `input` that lists the `machines`.
+    fn machines(&self, input: &str, machines: &[MemberArg]) -> Vec<String> {
+        let user = machines.first().and_then(|machine| machine.user.as_deref());
+        let mut lines = Vec::from_iter(user.map(|user| string("host_user", user)));
+        if self.are_members_the_nodes() {
+            lines.push(format!("{input} = local.machines"));
+        } else {
+            lines.push(format!("{input} = {}", addresses(machines)));
+        }
+        lines
+    }
+
+    fn etcd_module(&self) -> String {
+        let mut lines = vec![string("source", self.runner.module())];
+        lines.extend(self.machines("members", self.members));
+        if !self.etcd.etcd_package {
+            lines.push(string("etcd_version", DEFAULT_VERSION));
+        }
+        lines.extend(self.etcd.etcd_mirror.iter().map(|mirror| string("etcd_mirror", mirror)));
+        lines.push(format!("{SNAPSHOTS} # add `s3` or `copy` to keep them off the hosts"));
+        if self.kubernetes.shares_machine_with(self.members) {
+            lines.extend(SHARED_INPUTS.map(str::to_owned));
+        }
+        block(r#"module "etcd""#, &lines)
+    }
+
+    fn kubernetes_module(&self) -> String {
+        let KubernetesArgs { nodes, workers, control_plane_endpoint, kubernetes_mirror, .. } =
+            self.kubernetes;
+        let mut lines =
+            vec![string("source", "builtin:control-plane"), "etcd = module.etcd".into()];
+        lines.extend(self.machines("nodes", nodes));
+        lines.push(if workers.is_empty() {
+            "node_registration = { nodes = { taints = [] } } # the nodes take pods".to_owned()
+        } else {
+            format!("workers = {}", addresses(workers))
+        });
+        let endpoint = control_plane_endpoint.as_deref().unwrap_or_default();
+        lines.push(string("control_plane_endpoint", endpoint));
+        lines.push(string("kubernetes_version", self.kubernetes.version()));
+        lines.extend(kubernetes_mirror.iter().map(|mirror| string("kubernetes_mirror", mirror)));
+        lines.push(r#"encryption_keys = ["key1"]"#.to_owned());
+        lines.push(self.settings());
+        block(r#"module "kubernetes""#, &lines)
+    }
+
+    fn settings(&self) -> String {
+        let mut subnets = format!("podSubnet = \"{}\"", self.subnets.pods);
+        if let Some(services) = self.subnets.services {
+            subnets += &format!(", serviceSubnet = \"{services}\"");
+        }
+        format!(
+            "
+            # The locals are in {HARDENING_FILE}.
+            files = local.files
+            kubelet_configuration = local.kubelet
+            cluster_configuration = {{
+              networking = {{ {subnets} }} # permanent after the first apply
+              apiServer = local.api_server
+              controllerManager = local.controller_manager
+              scheduler = local.scheduler
+            }}"
+        )
+    }
+}
+
+fn block(header: &str, lines: &[String]) -> String {
+    format!("{header} {{\n{}\n}}\n", lines.join("\n"))
+}
+
+fn string(input: &str, value: &str) -> String {
+    format!("{input} = {}", literal(value))
+}
+
+fn addresses(machines: &[MemberArg]) -> String {
+    let entry = |machine: &MemberArg| string(&quoted(&machine.name), &machine.address.to_string());
+    let entries: Vec<String> = machines.iter().map(entry).collect();
+    if entries.len() > 3 {
+        return format!("{{\n{}\n}}", entries.join("\n"));
+    }
+    format!("{{ {} }}", entries.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+    use crate::commands::init::configuration::check_machines;
+    use crate::commands::init::migrate::InitArgs;
+    use crate::reference::tests::assert_valid;
+
+    #[derive(Parser)]
+    struct Init {
+        #[command(flatten)]
+        args: InitArgs,
+    }
+
+    /// Returns the `main.hcl` for these arguments of `init`, or the summary of the error.
+    fn written(arguments: &str) -> Result<String, String> {
+        let arguments = arguments.replace(" -", " --").replace('\\', "");
+        let command = ["init"].into_iter().chain(arguments.split_whitespace());
+        let InitArgs { members, etcd, kubernetes, .. } = &Init::parse_from(command).args;
+        check_machines(members, kubernetes).map_err(|error| error.summary)?;
+        let subnets = kubernetes.choose_subnets(members, &[]).unwrap();
+        let layout = Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets };
+        let text = layout.configuration();
+        assert_valid([(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING)].into_iter().collect());
+        Ok(text)
+    }
+
+    #[test]
+    fn command_in_the_readme_writes_the_example_in_the_readme() {
+        let readme = include_str!("../../../README.md");
+        let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
+        let text = written(block("```sh\nquorate init ")).unwrap();
+        assert_eq!(text, block("```hcl\n"));
+        assert_eq!(text, include_str!("../../../examples/three-machines/main.hcl"));
+    }
+
+    #[test]
+    fn inputs_follow_from_the_roles_of_the_machines() {
+        let inputs = ["local.machines", "data_dir", "taints = []", "serviceSubnet"];
+        for (nodes, expected) in [
+            ("-node a=10.0.0.6", [true, true, true, false]),
+            ("-node a=10.0.0.6 -worker b=10.0.0.7", [true, true, false, false]),
+            ("-node b=10.0.0.7 -worker a=10.0.0.6", [false, true, false, false]),
+            ("-node b=10.96.0.7 -kubernetes-mirror=${x}", [false, false, true, true]),
+        ] {
+            let text = written(&format!("a=10.0.0.6 {nodes} -control-plane-endpoint=lb")).unwrap();
+            assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
+            assert!(text.contains(r#"podSubnet = "10.244.0.0/16""#), "{text}");
+        }
+    }
+
+    #[test]
+    fn machine_has_one_name_one_address_and_one_user() {
+        for nodes in [
+            "-node b=10.0.0.6",
+            "-node a=10.0.0.7",
+            "-node a=ops@10.0.0.6",
+            "-node a=10.0.0.6 -node a=10.0.0.6",
+            "-node a=10.0.0.6 -worker a=10.0.0.6",
+        ] {
+            let result = written(&format!("a=10.0.0.6 {nodes} -control-plane-endpoint=lb"));
+            assert_eq!(result.unwrap_err(), "Duplicate host", "{nodes}");
+        }
+    }
+}
