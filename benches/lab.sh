@@ -4,8 +4,10 @@
 #                20 ms of added RTT.
 #   first apply  vs. the kubeadm guide over multiplexed SSH connections (tests/lab/guide --mux)
 #   restore      from a snapshot onto new hosts, vs. the guide plus etcd's restore procedure
-#   Kubernetes   etcd plus two control planes, created and rebuilt, unless the second argument is `etcd`
-# Needs root and the lab (tests/lab/setup). Usage: benches/lab.sh [RUNS [etcd|all]]
+#   Kubernetes   etcd plus two control planes, created and rebuilt
+#   machines     the README's three fresh machines, vs. tests/lab/guide-three-machines; peak memory
+# `etcd` omits the last two, and `machines` runs only the last.
+# Needs root, GNU time and the lab (tests/lab/setup). Usage: benches/lab.sh [RUNS [etcd|machines|all]]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 runs=${1:-5}
@@ -58,12 +60,39 @@ module "etcd" {
 HCL
 }
 
+# Each run has new machines, and an operator with an empty cache.
+three_machines() {
+  local machines=(cp0=root@10.77.0.11 cp1=root@10.77.0.12 cp2=root@10.77.0.13)
+  eval "$(tests/lab/lab env)"
+  prepare() {
+    tests/lab/machines up 3
+    tests/lab/machines operator "$quorate" init "${machines[@]}" "${machines[@]/#/-node=}" \
+      -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror="$(tests/lab/mirror)" \
+      -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror"
+  }
+  printf 'three fresh machines:           '
+  timed tests/lab/machines operator time -f %M -a -o "$work/kilobytes" \
+    "$quorate" apply -auto-approve -verbose
+  # What took ten seconds or more in the last run.
+  sed -nE '/complete after ([0-9]+m|[0-9]{2})/s/^/  /p' "$work/run.log"
+  echo "peak memory:                    $(($(sort -n "$work/kilobytes" | tail -n 1) / 1024)) MiB"
+  prepare() { tests/lab/machines up 3; }
+  printf 'the guides, shared connections: '; timed tests/lab/guide-three-machines
+  sed -nE '/^[0-9.]+ s  /s/^/  /p' "$work/run.log"
+  tests/lab/lab down
+}
+
+echo "runs: $runs; median (min-max)"
+case ${2:-all} in
+  machines) three_machines; exit ;;
+  all) three_machines ;;
+esac
+
 tests/lab/lab up 3 >/dev/null 2>&1
 eval "$(tests/lab/lab env)"
 configure
 quorate init >/dev/null
 
-echo "runs: $runs; median (min-max)"
 prepare() { forget_and_settle; }
 printf 'first apply, bare to healthy:   '; timed quorate apply -auto-approve
 cp "$work/run.log" "$work/apply.log"

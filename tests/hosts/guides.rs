@@ -90,7 +90,7 @@ mod slow {
         let hosts = ["h1", "h2", "h3"];
         lab::reset();
         for host in hosts {
-            lab::lab(&["unprepare", host]);
+            lab::lab(&["unprepare", host, "packages"]);
         }
         let changes = [
             ("10.107.88.15", "10.77.0.11"),

@@ -14,6 +14,9 @@ on_disk() { # hN: reinstall the host, with its writable layer on an ext4 image
   mount_disk "$d"
   furnish "$1"
   sync -f "$d/writable"
+  # The network namespace holds the firewall rules and the routes.
+  unplug "$1"
+  plug "$1"
   boot "$1"
 }
 

@@ -1,27 +1,56 @@
 #!/usr/bin/env python3
-"""registry.py ARCHIVE ADDRESS PORT: serves one image, under every name, as a registry would.
-
-ARCHIVE is the result of `ctr images export`. The registry has no TLS and accepts no uploads.
-"""
+"""Serves images as a registry would, whatever the domain in their names. Accepts no uploads."""
+import argparse
+import hashlib
 import http.server
 import json
-import sys
+import pathlib
+import ssl
 import tarfile
 
+MANIFEST = "application/vnd.oci.image.manifest.v1+json"
+CONFIG = "application/vnd.oci.image.config.v1+json"
+LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
 
-def main(archive, address, port):
-    with tarfile.open(archive) as tar:
-        files = {entry.name: tar.extractfile(entry).read() for entry in tar if entry.isfile()}
-    image = json.loads(files["index.json"])["manifests"][0]
 
+class Images:
+    def __init__(self):
+        self.blobs = {}  # by digest
+        self.manifests = {}  # digests, by REPOSITORY:TAG
+
+    def add_blob(self, media_type, content):
+        digest = "sha256:" + hashlib.sha256(content).hexdigest()
+        self.blobs[digest] = content
+        return {"mediaType": media_type, "digest": digest, "size": len(content)}
+
+    def add_archive(self, path):
+        with tarfile.open(path) as tar:
+            files = {entry.name: tar.extractfile(entry).read() for entry in tar if entry.isfile()}
+        [image] = json.loads(files["manifest.json"])
+        manifest = {
+            "schemaVersion": 2,
+            "mediaType": MANIFEST,
+            "config": self.add_blob(CONFIG, files[image["Config"]]),
+            "layers": [self.add_blob(LAYER, files[layer]) for layer in image["Layers"]],
+        }
+        digest = self.add_blob(MANIFEST, json.dumps(manifest).encode())["digest"]
+        for name in image["RepoTags"]:
+            self.manifests[name.split("/", 1)[1]] = digest
+
+
+def handler(images, withheld):
     class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
         def do_HEAD(self):
-            path = self.path.split("?")[0]
-            is_manifest = "/manifests/" in path
-            digest = image["digest"] if is_manifest else path.rsplit("/", 1)[1]
-            body = files.get("blobs/" + digest.replace(":", "/"), b"")
+            path = self.path.split("?")[0].removeprefix("/v2/")
+            repository, kind, reference = path.rsplit("/", 2)
+            name = f"{repository}:{reference}"
+            digest = images.manifests.get(name, reference)
+            body = b"" if name in withheld.read_text().split() else images.blobs.get(digest, b"")
             self.send_response(200 if body else 404)
-            self.send_header("Content-Type", image["mediaType"] if is_manifest else "application/octet-stream")
+            media_type = MANIFEST if kind == "manifests" else "application/octet-stream"
+            self.send_header("Content-Type", media_type)
             self.send_header("Content-Length", str(len(body)))
             self.send_header("Docker-Content-Digest", digest)
             self.end_headers()
@@ -30,8 +59,31 @@ def main(archive, address, port):
         def do_GET(self):
             self.wfile.write(self.do_HEAD())
 
-    http.server.ThreadingHTTPServer((address, int(port)), Handler).serve_forever()
+    return Handler
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("archives", nargs="+", help="from mkimage.py or `ctr images export`")
+    parser.add_argument("address")
+    parser.add_argument("port", type=int)
+    parser.add_argument("--tls", nargs=2, metavar=("CERTIFICATE", "KEY"))
+    parser.add_argument("--withheld", type=pathlib.Path, default="/dev/null",
+                        help="a file, read for each request, with a REPOSITORY:TAG on each line")
+    args = parser.parse_args()
+    images = Images()
+    # It listens first, so that an early client waits and does not fail.
+    server = http.server.ThreadingHTTPServer(
+        (args.address, args.port), handler(images, args.withheld))
+    for archive in args.archives:
+        images.add_archive(archive)
+    if args.tls:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(*args.tls)
+        server.socket = context.wrap_socket(
+            server.socket, server_side=True, do_handshake_on_connect=False)
+    server.serve_forever()
 
 
 if __name__ == "__main__":
-    main(*sys.argv[1:])
+    main()
