@@ -42,7 +42,7 @@ use crate::evaluation::{
     visible,
 };
 use crate::observed::Observed;
-use crate::provider::machines::{MachineTurn, Protection};
+use crate::provider::machines::{MachineTurn, Prerequisite, Protection};
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::scope::HeldBack;
 use crate::scope::{Desired, Extent, Goal, PlanOptions, Targeting};
@@ -82,6 +82,8 @@ pub struct Planning {
     pub member_actions: Vec<MemberAction>,
     /// The hosts that the plan gives up, by address. Apply records them first.
     pub lost_hosts: BTreeMap<Text, LostHost>,
+    /// What the jobs that set up machines wait for.
+    pub prerequisites: Vec<Prerequisite>,
     /// The jobs that disrupt machines, in the order that the provider prefers.
     pub machine_turns: Vec<MachineTurn>,
     /// What the provider needs to know about those machines.
@@ -417,6 +419,7 @@ impl<'a> Planner<'a> {
             assumed,
             member_actions,
             lost_hosts,
+            prerequisites: machines.prerequisites,
             machine_turns: machines.turns,
             survey_request: machines.survey_request,
         };

@@ -4,6 +4,16 @@ use super::{Job, Scheduler};
 use crate::provider::machines::MachineTurn;
 
 impl Scheduler<'_> {
+    /// Makes each job wait for its prerequisites, except for those that depend on it.
+    pub(super) fn prerequisites_first(&mut self) {
+        let planning = self.planning;
+        for prerequisite in &planning.prerequisites {
+            let Some(job) = self.node_of(prerequisite.job) else { continue };
+            let Some(needed) = self.node_of(prerequisite.needs) else { continue };
+            self.insert_into_chain(job, &[needed]);
+        }
+    }
+
     /// Chains the turns of the machines. The order of the members and the dependencies of the
     /// configuration take precedence over the provider's order.
     pub(super) fn one_machine_at_a_time(&mut self) {

@@ -76,6 +76,7 @@ pub fn schedule(
     // These give way to the edges that exist by now, so they come last.
     scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);
+    scheduler.prerequisites_first();
     scheduler.one_machine_at_a_time();
     match scheduler.graph.order() {
         Ok(_) => Ok(Schedule { graph: scheduler.graph }),

@@ -73,6 +73,8 @@ pub struct ObjectChange<'a> {
 pub struct MachineRollout {
     /// The jobs that run one at a time, in this order as far as their dependencies allow.
     pub turns: Vec<MachineTurn>,
+    /// What the jobs that set up a machine wait for, as far as their dependencies allow.
+    pub prerequisites: Vec<Prerequisite>,
     /// The steps around those of a job.
     pub protections: Vec<(Job, Protection)>,
     /// What each job does to machines.
@@ -81,6 +83,15 @@ pub struct MachineRollout {
     pub survey_request: Option<Json>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
+}
+
+/// A dependency that the configuration does not state, such as that of a node on its runtime.
+#[derive(Clone, Copy, Debug)]
+pub struct Prerequisite {
+    /// The job that waits.
+    pub job: Job,
+    /// The job that finishes first.
+    pub needs: Job,
 }
 
 /// A job that disrupts a machine.
