@@ -8,11 +8,12 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::state::{LockedState, State};
-use quorate_providers::kubeadm;
+use quorate_providers::kubeadm::{self, recovery};
 use quorate_providers::pki::RenewalWindow;
 use serde_json::Value as Json;
 use time::Duration;
 
+use super::cni;
 use super::session::Session;
 use crate::process::context::{Context, Stop};
 
@@ -81,11 +82,19 @@ pub fn print_next_steps(
     if !keys.cas.is_subset(&before.cas) {
         page.advise(renewal_advice(&locked.state().certificates))?;
     }
-    if keys.control_planes.keys().any(|addr| !before.control_planes.contains_key(addr)) {
+    let mut control_planes = keys.control_planes.keys();
+    if let Some(addr) = control_planes.find(|addr| !before.control_planes.contains_key(addr)) {
         page.line(page.advice(help!(
             "To use kubectl, run: {}",
             Quorate::KubernetesKubeconfig.with("~/.kube/config")
         )))?;
+        let stored = locked.state().objects.get(addr);
+        let cluster = stored.and_then(|stored| stored.value(addr, &quorate_operations::registry()));
+        if let Some(cluster) = cluster.filter(recovery::is_managed) {
+            for line in cni::advice(recovery::pod_subnet(&cluster).as_deref()) {
+                page.line(line)?;
+            }
+        }
     }
     Ok(())
 }
