@@ -22,7 +22,7 @@ variable "sysctls" {
 variable "packages" {
   type        = list(string)
   default     = []
-  description = "The packages to install, such as the container runtime, kubelet, kubeadm and kubectl. Their repositories must already be configured."
+  description = "Additional packages, whose repositories must already be configured. Unless they include a container runtime, a host that has none gets containerd."
 }
 
 variable "package_versions" {

@@ -35,7 +35,7 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 14] = [
+const DECLARATIONS: [Declaration; 15] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::CustomBinary, "etcd-systemd", "host_file", "binary"),
@@ -47,6 +47,7 @@ const DECLARATIONS: [Declaration; 14] = [
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "host_file", "timer"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "systemd_service", "timer"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_kernel", "this"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "container_runtime", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_package", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_file", "runtime"),
     (BuiltinBlock::HostPreparation, "host-preparation", "systemd_service", "runtime"),

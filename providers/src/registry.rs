@@ -26,6 +26,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(host::directory::HostDirectory))
         .resource(Arc::new(host::kernel::HostKernel))
         .resource(Arc::new(host::package::HostPackage { lint: lint::package }))
+        .resource(Arc::new(host::runtime::ContainerRuntime))
         .resource(Arc::new(host::system_user::HostSystemUser))
         .resource(Arc::new(host::unit::SystemdService))
         .resource(Arc::new(PkiCa))

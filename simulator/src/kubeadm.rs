@@ -257,14 +257,15 @@ impl Inner {
             };
         }
         match command {
-            ["init"] => {
-                let mut uploaded = config.settings.clone();
-                if options.iter().any(|option| option.contains("=addon,")) {
+            ["init"] => set_up(world, &config, validity),
+            // The later phases.
+            ["init", skipped] => {
+                let mut uploaded = config.settings;
+                if skipped.split(['=', ',']).any(|phase| phase == "addon") {
                     uploaded.cluster["dns"]["disabled"] = true.into();
                     uploaded.cluster["proxy"]["disabled"] = true.into();
                 }
                 self.config_maps = Some(uploaded);
-                set_up(world, &config, validity);
             }
             ["join"] => {
                 config.settings = self.config_maps.clone().unwrap();

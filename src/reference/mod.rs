@@ -28,7 +28,8 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 21] = examples![
+const EXAMPLES: [(&str, &str); 22] = examples![
+    "container_runtime",
     "data.etcd_release",
     "data.host",
     "data.kubernetes_release",

@@ -708,6 +708,9 @@ impl World {
             Op::InstallPackages { packages } => {
                 self.packages.extend(packages.iter().map(|package| version(package)));
                 self.sync_packaged_binary();
+                if packages.iter().any(|package| package == "containerd") {
+                    self.install_containerd();
+                }
             }
             Op::RemovePackages { packages } => {
                 self.packages.retain(|name, _| !packages.contains(name));

@@ -1,9 +1,11 @@
 //! Simulates systemd on fake hosts, and the few commands whose effects resource types read back.
 
+use quorate_engine::value::Value;
 use quorate_engine::world::{Op, Reply, UnitReply, UnitVerb};
 
 use super::{FakeFile, StepError, World};
 
+const CONTAINERD: &str = "containerd.service";
 const PACKAGED_BINARY: &str = "/usr/bin/etcd";
 
 /// The directory of the units that no package has installed, such as Quorate's for the kubelet.
@@ -42,6 +44,24 @@ impl World {
                 known => known.iter_mut().for_each(|known| known.needs_reload = false),
             }
         }
+    }
+
+    /// Simulates the installation of containerd's package, which starts nothing.
+    pub(super) fn install_containerd(&mut self) {
+        self.set_fact("has_container_runtime", true.into());
+        self.units.entry(CONTAINERD.to_owned()).or_default().get_or_insert(UnitReply {
+            active: "inactive".to_owned(),
+            enabled: "disabled".to_owned(),
+            needs_reload: false,
+            files: Vec::new(),
+            overrides: Vec::new(),
+        });
+    }
+
+    fn set_fact(&mut self, name: &str, value: Value) {
+        let Some(mut facts) = self.facts.as_ref().and_then(Value::entries).cloned() else { return };
+        facts.insert(name.into(), value);
+        self.facts = Some(Value::object(facts));
     }
 
     /// Simulates the few commands whose effects resource types read back.
@@ -249,6 +269,10 @@ impl World {
             UnitVerb::Disable => unit.enabled = "disabled".to_owned(),
             UnitVerb::Start | UnitVerb::Restart => unit.active = "active".to_owned(),
             UnitVerb::Stop => unit.active = "inactive".to_owned(),
+        }
+        let runs_containerd = name == CONTAINERD && unit.active == "active";
+        if runs_containerd && self.packages.contains_key("containerd") {
+            self.set_fact("container_runtime", Value::object([("name", "containerd".into())]));
         }
         Ok(Reply::Done)
     }

@@ -9,19 +9,23 @@ use quorate_providers::etcd::runner;
 use quorate_providers::etcd::spec::member::{Inputs, Lifecycle};
 use quorate_providers::etcd::spec::version::{EtcdRelease, release_in};
 use quorate_providers::etcd::topology::clients::is_member;
-use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
+use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
 use quorate_providers::kube::version::KubernetesVersion;
-use quorate_providers::kubeadm::readiness::{NewNode, NodeFacts};
-use quorate_providers::kubeadm::{self, sets_up_node};
+use quorate_providers::kubeadm;
+use quorate_providers::kubeadm::readiness::{NewNode, NodeFacts, Provided};
 
 const COMPACTION: &str = "auto-compaction-retention";
 
 /// Checks a node with the default inputs, as `quorate init` writes them.
 pub async fn of_defaults(look: &dyn Look, host: &Host) -> Option<Diagnostic> {
-    let node = NewNode { host, is_control_plane: true, cluster: &Value::NULL };
-    let facts = in_one_round_trip(look, host, |ask| NodeFacts::read(ask)).await.ok()??;
-    Some(node.readiness(&facts).judge(None).err()?.diagnostic)
+    let facts = facts_of(look, host).await?;
+    let readiness = NewNode::with_defaults().readiness(host, &facts, Provided::EVERYTHING);
+    Some(readiness.judge(None).err()?.diagnostic)
+}
+
+async fn facts_of(look: &dyn Look, host: &Host) -> Option<NodeFacts> {
+    NodeFacts::of(&look.ask(host, NodeFacts::queries()).await.ok()?)
 }
 
 /// Returns the errors and warnings about the nodes of a plan.
@@ -41,14 +45,15 @@ pub(super) async fn of_plan(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Di
 pub(super) async fn errors(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
     let mut checks = Vec::new();
     for object in objects {
-        let steps = object.steps.iter().filter(|step| sets_up_node(step));
-        for host in steps.filter_map(|step| step.host.as_ref()) {
+        for step in object.steps {
+            let Some(node) = NewNode::of_gate(step) else { continue };
+            let Some(host) = &step.host else { continue };
             let is_its_cluster = |other: &&Proposed<'_>| {
                 other.addr.module == object.addr.module
                     && &*other.addr.block.kind == kubeadm::CLUSTER
             };
             let Some(cluster) = objects.iter().find(is_its_cluster) else { continue };
-            checks.push(check(look, cluster, host, objects));
+            checks.push(check(look, cluster, node, host, objects));
         }
     }
     let mut found = Vec::new();
@@ -64,45 +69,21 @@ pub(super) async fn errors(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Dia
 async fn check(
     look: &dyn Look,
     cluster: &Proposed<'_>,
+    node: NewNode,
     host: &Host,
     objects: &[Proposed<'_>],
 ) -> Vec<Diagnostic> {
-    let node = NewNode::of(cluster.after, host);
-    let Ok(Some(facts)) = in_one_round_trip(look, node.host, |ask| NodeFacts::read(ask)).await
-    else {
-        return Vec::new();
-    };
+    let Some(facts) = facts_of(look, host).await else { return Vec::new() };
+    let provided = Provided::by_plan(objects, &node, host);
     let mut errors = Vec::new();
-    if !is_prepared_by_plan(node.host, objects)
-        && let Err(refusal) = node.readiness(&facts).judge(None)
-    {
+    if let Err(refusal) = node.readiness(host, &facts, provided).judge(None) {
         errors.push(refusal.diagnostic);
     }
-    if node.is_control_plane
-        && !node.ignores("ExternalEtcdVersion")
-        && let Some(kubeadm) = facts.kubeadm_version()
-    {
-        errors.extend(outdated_etcd(look, kubeadm, &members_of(node.cluster, objects)).await);
+    if let Some(kubeadm) = node.kubeadm_that_checks_etcd(&facts, provided) {
+        errors.extend(outdated_etcd(look, kubeadm, &members_of(cluster.after, objects)).await);
     }
     // The address tells `restore` that `-etcd-only` avoids these errors.
     errors.into_iter().map(|error| error.about(cluster.addr.to_string())).collect()
-}
-
-/// Returns true if the plan installs or configures something on a host, as the module
-/// `host-preparation` does. What the host reports now says nothing about the result.
-fn is_prepared_by_plan(host: &Host, objects: &[Proposed<'_>]) -> bool {
-    let preparations = objects.iter().filter(|object| {
-        matches!(&*object.addr.block.kind, "host_kernel" | "host_package" | "systemd_service")
-            && !is_in_etcd_module(object, objects)
-    });
-    preparations.flat_map(|object| object.steps).any(|step| step.host.as_ref() == Some(host))
-}
-
-/// An etcd module's package, firewall and snapshot job prepare nothing for kubeadm.
-fn is_in_etcd_module(object: &Proposed<'_>, objects: &[Proposed<'_>]) -> bool {
-    let members = objects.iter().filter(|member| is_member(&member.addr.block.kind));
-    let mut modules = members.map(|member| &member.addr.module.0);
-    modules.any(|module| !module.is_empty() && object.addr.module.0.starts_with(module))
 }
 
 /// Returns the members that serve the `endpoints` of an object.

@@ -17,7 +17,7 @@ use quorate_providers::etcd::runner::systemd;
 use quorate_providers::etcd::spec::member::{self, Inputs, Lifecycle};
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::requirement::{Need, check, tools};
-use quorate_providers::host::files;
+use quorate_providers::host::{files, runtime};
 use quorate_providers::kube::release::DATA_DIR;
 use quorate_transport::path::parent;
 
@@ -197,6 +197,10 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
         Op::WriteFile { path: file, .. } => path([Writable], parent(file), &input),
         Op::MakeDir { path: directory, .. } => path([Writable], directory, &input),
         Op::Validate { path: file, .. } => path([Executable, RootOnly], parent(file), &input),
+        Op::InstallPackages { .. } if &*object.addr.block.kind == runtime::KIND => {
+            let help = "Install and start containerd or CRI-O yourself. Quorate leaves it alone.";
+            vec![(Tools("apt-get".to_owned()), help.to_owned())]
+        }
         Op::InstallPackages { packages } => {
             let input = if block == Some(BuiltinBlock::S3Packages) { "snapshots.s3." } else { "" };
             let names = packages.join(" and ");

@@ -24,6 +24,7 @@ use quorate_providers::etcd::topology::managed_cluster::{
 };
 use quorate_providers::etcd_api::{ListedMember, MemberList};
 
+use super::preparation::Preparation;
 use super::{KnownMember, SurveyedMembers};
 
 /// The cluster of a restore, with the objects that depend on it.
@@ -35,6 +36,8 @@ pub struct ClusterToRestore {
     pub is_recorded: bool,
     /// The configuration of the `kubeadm_cluster` objects that use the cluster.
     pub(super) control_planes: BTreeMap<InstanceAddr, Value>,
+    /// The objects that prepare the hosts of their nodes.
+    pub(super) preparation: Preparation,
     /// The hosts on which a restore looks for API servers.
     pub(super) hosts: BTreeSet<Host>,
     /// The address in the state of each object that the configuration has renamed.
@@ -83,6 +86,7 @@ impl ClusterToRestore {
             managed: select(&members, registry, targets)?,
             is_recorded,
             control_planes: BTreeMap::new(),
+            preparation: Preparation::default(),
             hosts,
             moved_from,
         };

@@ -10,6 +10,7 @@ use quorate_engine::value::Value;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::recovery::{ObservedControlPlane, is_managed};
 
+use super::preparation::Preparation;
 use super::{ClusterToRestore, Operator, Restoring};
 use crate::backup::snapshot_file::Snapshot;
 
@@ -29,11 +30,12 @@ impl ClusterToRestore {
     /// Finds the `configured` control planes that refer to this cluster.
     pub(super) fn with_control_planes(
         mut self,
-        mut configured: BTreeMap<InstanceAddr, Value>,
+        configured: BTreeMap<InstanceAddr, Value>,
         graph: &ConfigGraph,
     ) -> ClusterToRestore {
         let mentioned = graph.mentioned_blocks();
-        configured.retain(|addr, _| {
+        let mut control_planes = configured.clone();
+        control_planes.retain(|addr, _| {
             if *addr.block.kind != *CLUSTER {
                 return false;
             }
@@ -43,16 +45,19 @@ impl ClusterToRestore {
                 .iter()
                 .any(|used| self.targets.iter().any(|target| target.touches(used)))
         });
-        self.control_planes = configured;
+        self.preparation = Preparation::of(&control_planes, &configured);
+        self.control_planes = control_planes;
         self
     }
 }
 
 impl<O: Operator> Restoring<'_, O> {
-    /// Returns the targets of the members, and the modules of the control planes.
+    /// Returns the targets of the members, the modules of the control planes, and the preparation
+    /// of their fresh hosts.
     pub(super) fn targets(&self) -> Vec<Target> {
         let mut targets = self.cluster.targets.clone();
         if !self.request.is_etcd_only {
+            targets.extend(self.cluster.preparation.targets());
             for control_plane in self.cluster.control_planes.keys() {
                 targets.extend(control_plane.module.to_string().parse::<Target>().ok());
             }

@@ -6,6 +6,7 @@ mod kubernetes;
 mod members;
 mod operator;
 mod preflight;
+mod preparation;
 mod restored_data;
 mod sequence;
 mod settings;

@@ -124,7 +124,11 @@ impl<O: Operator> Restoring<'_, O> {
     /// Fails if the restore is unsafe or not approved, or if a step before that apply fails.
     pub async fn run(&mut self) -> Result<Option<Outcome>, O::Error> {
         preflight::check_hosts_are_real(&self.cluster)?;
-        let mut found = self.survey_with(&*self.run.events).await;
+        let (mut found, preparation) = tokio::join!(
+            self.survey_with(&*self.run.events),
+            self.cluster.preparation.on_fresh_hosts(&*self.run.world)
+        );
+        self.cluster.preparation = preparation;
         self.stopped =
             found.api_servers.iter().filter(|server| server.is_stopped).cloned().collect();
         let unfinished = found.unfinished_restore().cloned();

@@ -25,6 +25,10 @@ attributes! {
         computed cgroup_version: Option<i64>,
         /// The container runtime that kubelet would use.
         computed container_runtime: Option<ContainerRuntime>,
+        /// True if containerd, CRI-O or Docker is installed, even if it does not run.
+        computed has_container_runtime: Option<bool>,
+        /// The installed containerd version, or null unless containerd runs.
+        computed containerd_version: Option<String>,
         /// The installed kubeadm version, or null.
         computed kubeadm_version: Option<String>,
         /// The installed kubelet version, or null.

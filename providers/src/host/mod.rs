@@ -12,6 +12,7 @@ mod place;
 pub(crate) mod readiness;
 mod recorded_facts;
 pub mod routes;
+pub mod runtime;
 pub mod startup;
 pub mod steps;
 pub mod system_user;

@@ -22,13 +22,13 @@ use super::cluster::{self, Captured, ControlPlaneAttrs};
 use super::declared::Declared;
 use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
+use super::readiness::NewNode;
 use super::registration::change::{self, Registered};
 use super::registration::{Flags, Registration, RegistrationAttrs};
 use super::turn::NodeHost;
 use super::{binaries, ca_key, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
-use crate::host::facts::Facts;
 use crate::host::files;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::tls::random_hex;
@@ -204,7 +204,9 @@ impl Resource for KubeadmJoin {
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if restart::is_wait(step) {
+        if let Some(new_node) = NewNode::of_gate(step) {
+            new_node.status(replies)
+        } else if restart::is_wait(step) {
             restart::awaited(step, replies)
         } else {
             change::status(step, replies).unwrap_or_else(|| node::awaited(replies))
@@ -323,7 +325,6 @@ impl Node {
         if let Some(why) = &joining.obstacle {
             return Err(self.cannot_join(why));
         }
-        cluster::check_kubeadm(&self.host, Facts::about(config), joining.version.as_deref())?;
         let declared = Declared::known(cluster_of(config))?;
         // All nodes need it at one path, because the ConfigMap has only one.
         if let Some(path) = &joining.encryption_file
@@ -361,6 +362,7 @@ impl Node {
         let declared_version =
             ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
         steps.extend(binaries::activate(host, declared_version.as_deref()));
+        steps.push(self.until_ready_for_kubeadm(cluster_of(request.config))?);
         // kubeadm rejects the name of a Node that still counts as ready.
         let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
         if was_node {
@@ -396,6 +398,11 @@ impl Node {
             steps.push(restart::until_ready(host));
         }
         Ok(steps)
+    }
+
+    fn until_ready_for_kubeadm(&self, cluster: &Value) -> Result<Step, Refusal> {
+        let version = ControlPlaneAttrs::of(cluster).joining().and_then(|joining| joining.version);
+        Ok(NewNode::of(cluster, &self.node_name, version)?.gate(&self.host))
     }
 
     fn cannot_join(&self, why: &str) -> Refusal {

@@ -153,7 +153,7 @@ pub(super) fn enable_kubelet(host: &Host) -> Step {
     unit::unit(host, KUBELET, UnitVerb::Enable)
 }
 
-/// Returns true if a step runs `kubeadm init` or `kubeadm join`, and not only one of their phases.
+/// Returns true if a step begins `kubeadm init` or `kubeadm join`, and does not run later phases.
 pub fn sets_up_node(step: &Step) -> bool {
     let Op::Run { argv, .. } = &step.op else { return false };
     let words: Vec<&str> = argv.iter().map(String::as_str).collect();

@@ -15,7 +15,7 @@ use super::api_client;
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
 use super::declared::Declared;
 use super::keys::encryption_destination;
-use super::node::ADMIN_CONF;
+use super::node::{ADMIN_CONF, KUBELET_CONF};
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
@@ -23,6 +23,17 @@ use crate::kube::yaml;
 use crate::tls::bundle;
 
 pub use super::cluster::is_managed;
+
+/// Returns true if a host responds, and kubeadm has not set it up.
+pub async fn is_known_not_to_be_node(look: &dyn Look, host: &Host) -> bool {
+    let query = Query::File { path: KUBELET_CONF.to_owned(), content: WantContent::Never };
+    look.ask(host, vec![query]).await.is_ok_and(|replies| replies == [Reply::Absent])
+}
+
+/// Returns the `networking.podSubnet` that an object declares.
+pub fn pod_subnet(object: &Value) -> Option<String> {
+    Declared::of(object).ok()?.cluster_fields().remove("networking.podSubnet")
+}
 
 /// A control plane, with what its reachable nodes have.
 pub struct ObservedControlPlane {

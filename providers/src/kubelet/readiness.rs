@@ -7,12 +7,15 @@ use quorate_engine::value::Value;
 use crate::host::facts::Facts;
 use crate::host::readiness::{self, Readiness, port_conflict};
 use crate::kube::kubelet::{EtcdKubelet, KUBELET_PATH};
-use crate::kube::version::Since;
+use crate::kube::version::{KubernetesVersion, Since};
 
 /// The kubelet's API and health ports, both on loopback.
 const KUBELET_PORTS: [u16; 2] = [10250, 10248];
 /// The release from which the kubelet refuses by default to start with cgroup v1.
 pub(crate) const NO_CGROUP_V1: Since = Since::minor(35);
+/// The release from which the kubelet exits unless the runtime reports its cgroup driver, which
+/// containerd 1 does not (KEP-4033). Earlier releases only warn.
+const NO_CONTAINERD_1: Since = Since::minor(38);
 
 /// Checks whether an object's host is ready for a kubelet with the drop-in at `drop_in`.
 pub(super) fn for_kubelet(config: &Value, kubelet: &EtcdKubelet, drop_in: &str) -> Readiness {
@@ -69,7 +72,24 @@ fn lacks_runtime(facts: &Facts, kubelet: &EtcdKubelet) -> Option<String> {
     if !containerd || !are_known(facts) {
         return None;
     }
-    runtime_problem(facts)
+    runtime_problem(facts).or_else(|| outdated_runtime(facts, kubelet.version))
+}
+
+/// Describes the problem if this `kubelet` would not start with the host's containerd. One that is
+/// merely out of support is accepted, because distributions maintain theirs for longer.
+pub(crate) fn outdated_runtime(facts: &Facts, kubelet: KubernetesVersion) -> Option<String> {
+    let version = facts.containerd_version.as_ref()?;
+    let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
+    let installed = (numbers.next()??, numbers.next()??);
+    // containerd 1.6 is the first with CRI v1.
+    let (major, minor) = if kubelet.has(&NO_CONTAINERD_1) { (2, 0) } else { (1, 6) };
+    if installed >= (major, minor) {
+        return None;
+    }
+    Some(format!(
+        "the host has containerd {version}, so kubelet {kubelet} will not start: install \
+         {major}.{minor} or later, as modules/host-preparation/README.md#move-to-containerd-2 shows"
+    ))
 }
 
 /// Describes the problem if the host has no container runtime that a kubelet can use.

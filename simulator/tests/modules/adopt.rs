@@ -34,8 +34,9 @@ const IDS: [(&str, &str); 14] = [
     ("etcd_cluster", "cluster_id"),
 ];
 
-/// The types that the tests of all other types do not import. `kubeadm_node` needs no import.
-const NOT_IMPORTED: [&str; 4] = ["pki_ca", "etcd_cluster", "kubeadm_cluster", "kubeadm_node"];
+/// The types that the tests of all other types do not import. Some need no import.
+const NOT_IMPORTED: [&str; 5] =
+    ["container_runtime", "pki_ca", "etcd_cluster", "kubeadm_cluster", "kubeadm_node"];
 
 fn objects(bench: &Bench) -> BTreeMap<InstanceAddr, Stored> {
     bench.lock().state().objects.clone()
@@ -121,7 +122,9 @@ async fn every_type_imports_existing_objects() {
     assert_eq!(known(&objects(&bench)), known(&before));
 
     // The members need not be in the state before the cluster is imported.
-    let but_ca = |kind: &str| !["pki_ca", "kubeadm_cluster", "kubeadm_node"].contains(&kind);
+    let but_ca = |kind: &str| {
+        !["pki_ca", "container_runtime", "kubeadm_cluster", "kubeadm_node"].contains(&kind)
+    };
     forget(&bench, but_ca);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, but_ca));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);
@@ -193,7 +196,9 @@ async fn members_keep_existing_config() {
     let bench = Bench::with(fake_hosts(fakes));
     let started = simulation.started();
     let cas = "import {\n to = module.etcd.pki_ca.this[\"etcd-ca\"]\n id = \"etcd-ca\"\n}\n";
-    let on_host = |kind: &str| !["pki_ca", "host_package", "host_system_user"].contains(&kind);
+    let on_host = |kind: &str| {
+        !["pki_ca", "container_runtime", "host_package", "host_system_user"].contains(&kind)
+    };
     let imports = format!("{cas}{}", imports(&all, on_host));
     let keeping = |names: &[&str]| format!("keep_existing_config = {names:?}\n{certificate}");
     let first = format!("{}\n{imports}", with(&ALL[..3], &keeping(&NAMES[..3])));

@@ -90,6 +90,9 @@ pub(crate) fn hcl(revision: u32) -> String {
           sysctls = {{ "vm.swappiness" = "{revision}" }}
           swap    = false
         }}
+        resource "container_runtime" "this" {{
+          host = data.host.fake
+        }}
         resource "host_system_user" "etcd" {{
           host = data.host.fake
           name = "etcd"

@@ -16,6 +16,7 @@ mod directory_hosts;
 mod examples;
 mod external_etcd;
 mod fixture;
+mod fresh_hosts;
 mod hosts;
 mod inputs;
 mod kubeadm;

@@ -51,7 +51,11 @@ facts() {
         # A runtime that was killed leaves its socket behind.
         if [ -S "$f" ] && grep -q "${f#/run}\$" /proc/net/unix; then printf 'socket %s\n' "$f"; fi
     done
+    for f in containerd crio dockerd; do
+        if command -v "$f" >/dev/null; then printf 'runtime %s\n' "$f"; fi
+    done
     if [ -S /run/containerd/containerd.sock ]; then
+        version containerd_version "$(command -v containerd)"
         # The effective configuration, which includes imported files.
         d=$(timeout $((20 * SCALE)) containerd config dump 2>/dev/null </dev/null)
         if [ $? = 1 ] && [ -O / ]; then printf 'rejected containerd\n'; fi

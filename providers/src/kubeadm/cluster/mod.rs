@@ -11,6 +11,7 @@
 //! [`missing_nodes`] for what happens while a node is unreachable.
 
 mod fixed_settings;
+mod init;
 mod missing_nodes;
 mod plan;
 mod unused_etcd;
@@ -32,6 +33,8 @@ use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::external_etcd::ControlPlane;
 use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
+use super::node_config::acceptance;
+use super::readiness::NewNode;
 use super::registration::Registration;
 use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
 use super::turn::NodeHost;
@@ -40,7 +43,7 @@ use crate::attrs::typed::{attributes, record};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::{attrs, import_id};
 
-pub(super) use self::plan::{blocked, check_kubeadm};
+pub(super) use self::plan::blocked;
 
 /// The name of the resource type.
 pub const KIND: &str = "kubeadm_cluster";
@@ -227,10 +230,22 @@ impl Resource for KubeadmCluster {
         Ok(Realized { after, steps })
     }
 
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
         let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::Met };
         if condition == unused_etcd::CONDITION {
             return unused_etcd::status(replies);
+        }
+        if condition == acceptance::CONDITION {
+            return match Declared::of(after) {
+                Ok(declared) => acceptance::status(&declared, replies),
+                Err(refusal) => WaitStatus::Failed(refusal.diagnostic.detail.clone()),
+            };
+        }
+        if let Some(new_node) = NewNode::of_gate(step) {
+            return new_node.status(replies);
+        }
+        if let Some(status) = init::status(step, replies) {
+            return status;
         }
         let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
             return node::awaited(replies);

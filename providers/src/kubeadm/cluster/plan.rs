@@ -9,6 +9,7 @@ use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
+use super::init::Init;
 use super::{
     Captured, ControlPlaneAttrs, Joining, SCHEMA, fixed_settings, is_managed, missing_nodes,
     unused_etcd,
@@ -25,6 +26,8 @@ use crate::kube::version::KubernetesVersion;
 use crate::kubeadm::declared::{Declared, DeclaredAttrs, Inherited, release_of};
 use crate::kubeadm::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
+use crate::kubeadm::node_config::acceptance;
+use crate::kubeadm::readiness::NewNode;
 use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
 use crate::kubeadm::{api_client, binaries};
 
@@ -229,7 +232,9 @@ impl Case<'_> {
         let is_retry = self.request.in_flight;
         let facts = facts(self.request.config, name);
         let version = initial_version(self.request.config, self.prior, name);
-        check_kubeadm(host, facts, version.as_deref())?;
+        if version.is_none() && facts.is_some_and(|facts| !facts.are_unread()) {
+            return Err(unknown_version(host).into());
+        }
         // Invalid settings must fail the plan, and not only the apply.
         let declared = Declared::known(self.request.proposed)?;
         initial_settings(self.request.config, self.prior, name, None)?;
@@ -256,6 +261,9 @@ impl Case<'_> {
 
         planned.steps.push(node::gate(host, "init", is_retry));
         planned.steps.extend(binaries::activate(host, self.wanted.kubernetes_version.as_deref()));
+        let captured_version = self.captured.as_ref().map(|captured| captured.version.clone());
+        planned.steps.push(NewNode::of(self.request.proposed, name, captured_version)?.gate(host));
+        planned.steps.push(acceptance::gate(host, name, &declared));
         // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
         let generates_keys = !is_rebuild && !self.nodes.values().any(ObservedNode::has_ca);
         if generates_keys {
@@ -265,7 +273,16 @@ impl Case<'_> {
             planned.steps.push(node::write(host, path, Content::Unknown));
         }
         planned.steps.push(node::enable_kubelet(host));
-        planned.steps.push(options.kubeadm(host, ["init", INIT_CONFIG], &skipped, is_retry));
+        let endpoint = declared.endpoint();
+        let init = Init {
+            host,
+            node_name: name,
+            endpoint,
+            options: &options,
+            skipped: &skipped,
+            is_retry,
+        };
+        planned.steps.extend(init.steps());
         if is_rebuild {
             // kubeadm has recorded the add-ons as disabled, because this run has skipped them.
             let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config"];
@@ -396,32 +413,15 @@ pub(in crate::kubeadm) fn blocked(why: &str) -> Diagnostic {
     Diagnostic::warning("Kubernetes keys are not captured", detail).help(help)
 }
 
-/// Fails unless a host has the kubeadm of the cluster's minor `version`. Another kubeadm could fail
-/// after the keys are written, or generate manifests for the wrong version.
-pub(in crate::kubeadm) fn check_kubeadm(
-    host: &Host,
-    facts: Option<Facts>,
-    version: Option<&str>,
-) -> Result<(), Diagnostic> {
-    let Some(facts) = facts else { return Ok(()) };
-    // The host cannot be checked before the apply.
-    if facts.are_unread() {
-        return Ok(());
-    }
-    let minor = |text: &str| text.split('.').nth(1).map(str::to_owned);
-    let detail = match (facts.kubeadm_version, version) {
-        (None, _) => format!("kubeadm is not installed on {host}."),
-        (Some(found), Some(version)) if minor(&found) != minor(version) => {
-            format!("{host} has kubeadm {found}, but the cluster's version is {version}.")
-        }
-        _ => return Ok(()),
-    };
-    let error =
-        Diagnostic::error("Node lacks the cluster's kubeadm", detail + " Nothing was changed.");
-    Err(error.help(format!(
-        "Install kubeadm, kubelet and kubectl {} there.",
-        version.unwrap_or("of one version")
-    )))
+/// Refuses a new cluster whose version is unknown. The format of its settings depends on that.
+fn unknown_version(host: &Host) -> Diagnostic {
+    let detail = format!(
+        "`kubernetes_version` is not set, and kubeadm is not installed on {host}. Nothing was \
+         changed."
+    );
+    let help = "Set `kubernetes_version`, and Quorate installs Kubernetes. To use packages \
+                instead, install kubeadm there first, or apply the module that does with -target.";
+    Diagnostic::error("Kubernetes version is unknown", detail).help(help)
 }
 
 pub(super) fn facts(config: &Value, node: &str) -> Option<Facts> {

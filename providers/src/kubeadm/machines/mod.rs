@@ -2,6 +2,7 @@
 //! kubelet, and removals of nodes.
 
 mod backup;
+mod preparation;
 mod removal;
 mod service;
 
@@ -145,6 +146,7 @@ impl<'a> Planner<'a> {
     }
 
     fn finish(mut self) -> MachineRollout {
+        self.result.prerequisites = preparation::prerequisites(self.plan);
         self.turns.sort_by_key(|(rank, _)| *rank);
         self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
         if !self.requests.is_empty() {

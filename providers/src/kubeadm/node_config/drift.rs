@@ -67,7 +67,7 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
 
 /// Says why a node's kubeadm has generated nothing, and what to do. A query that fails says nothing
 /// about the installed version, so only a known version is blamed.
-fn why_not_generated(reading: &Reading) -> String {
+pub(super) fn why_not_generated(reading: &Reading) -> String {
     let Some(installed) = &reading.kubeadm_version else {
         return "`kubeadm version` timed out or failed there. Try again. If this persists, check \
                 that kubeadm is installed at a path that only root can change"

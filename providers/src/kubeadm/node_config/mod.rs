@@ -9,6 +9,7 @@
 //! Each node is an object of its own, so that the state says which nodes have a setting, and so
 //! that an unreachable node holds back no other. The objects of a block change one at a time.
 
+pub(super) mod acceptance;
 mod drift;
 mod effect;
 mod other_pods;
@@ -38,6 +39,7 @@ use crate::attrs::typed::{Names, attributes, record};
 use crate::{attrs, import_id, rules};
 
 pub(super) use self::reading::ReadingRequest;
+pub(super) use self::waits::unless_crashing;
 
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
 /// plan whatever is not a renewal.

@@ -161,7 +161,11 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
 /// Fails a pending wait once the component has exited with an error. Waiting for the timeout would
 /// leave it down for minutes, and a rollback is safe even if the next start would have worked. A
 /// second exit cannot be required, because the kubelet keeps only the log of the last run.
-fn unless_crashing(status: WaitStatus, process: &Reply, log: &[Reply]) -> WaitStatus {
+pub(in crate::kubeadm) fn unless_crashing(
+    status: WaitStatus,
+    process: &Reply,
+    log: &[Reply],
+) -> WaitStatus {
     let WaitStatus::Pending(_) = status else { return status };
     // The error is that of an earlier run.
     if node::runs(process) {

@@ -45,6 +45,7 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
     let sockets = String::from_utf8_lossy(&sockets);
     let cgroup: i64 = first("cgroup").parse().unwrap_or(1);
     let clock_ms = first("clock").parse().ok().map(|ns: i64| ns / 1_000_000);
+    let has_runtime = !values_of("runtime").is_empty() || !values_of("socket").is_empty();
     Value::object([
         ("hostname", text(file("/proc/sys/kernel/hostname").trim())),
         ("machine_id", text(file("/etc/machine-id").trim())),
@@ -54,6 +55,8 @@ pub fn value(lines: &[&str], host: &str, binaries: &BinaryCache) -> Value {
         ("init", Value::string(if values_of("init").is_empty() { "none" } else { "systemd" })),
         ("cgroup_version", cgroup.into()),
         ("container_runtime", runtime(&values_of("socket"), &files, cgroup, is_config_rejected)),
+        ("has_container_runtime", Value::Bool(has_runtime)),
+        ("containerd_version", text(&version_of("containerd_version"))),
         ("kubeadm_version", text(&version_of("kubeadm"))),
         ("kubelet_version", text(&version_of(&format!("kubelet:{kubelet}")))),
         ("kubelet_path", text(&kubelet)),
@@ -134,10 +137,14 @@ fn arch(machine: &str) -> &str {
     }
 }
 
-/// Extracts the version from `Kubernetes v1.20.2` or `etcd Version: 3.4.23`.
+/// Extracts the version from `Kubernetes v1.20.2`, `etcd Version: 3.4.23` or
+/// `containerd PACKAGE v2.1.0 REVISION`.
 fn version(line: &str) -> &str {
-    let last = line.split_whitespace().last().unwrap_or_default();
-    last.trim_start_matches('v')
+    let words: Vec<&str> = line.split_whitespace().collect();
+    match words[..] {
+        ["containerd", _, version, ..] | [.., version] => version.trim_start_matches('v'),
+        [] => "",
+    }
 }
 
 /// The container runtime that kubelet would find, with its cgroup driver. `is_config_rejected`
@@ -218,6 +225,7 @@ mod tests {
     fn versions_are_bare() {
         assert_eq!(version("Kubernetes v1.20.2"), "1.20.2");
         assert_eq!(version("etcd Version: 3.4.23"), "3.4.23");
+        assert_eq!(version("containerd containerd.io v2.1.5 fcd43222"), "2.1.5");
         assert_eq!(version(""), "");
     }
 

@@ -1,0 +1,3 @@
+resource "container_runtime" "this" {
+  host = data.host.infra0
+}
