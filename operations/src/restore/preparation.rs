@@ -1,4 +1,4 @@
-//! The objects of `host-preparation` that a rebuild needs on fresh machines.
+//! What a rebuild needs on fresh machines, such as a container runtime or a virtual IP.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,8 @@ use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::attrs;
-use quorate_providers::builtin_block::BuiltinBlock;
+use quorate_providers::etcd::topology::clients::is_member;
+use quorate_providers::kubeadm::readiness::prepares_node;
 use quorate_providers::kubeadm::recovery::is_known_not_to_be_node;
 
 /// The objects that prepare the hosts of nodes.
@@ -28,7 +29,7 @@ impl Preparation {
             if is_rebuilt && &*addr.block.kind == "kubeadm_join" {
                 node_addresses.insert(host.address());
             }
-            if BuiltinBlock::of(addr) == Some(BuiltinBlock::HostPreparation) {
+            if prepares_node(&addr.block.kind) && !is_in_etcd_module(addr, configured) {
                 by_host.entry(host).or_default().push(addr.clone());
             }
         }
@@ -48,4 +49,11 @@ impl Preparation {
     pub fn targets(&self) -> impl Iterator<Item = Target> {
         self.0.values().flatten().map(|addr| addr.clone().into())
     }
+}
+
+/// The services of an etcd module would bring in its members, which may be another cluster's.
+fn is_in_etcd_module(addr: &InstanceAddr, configured: &BTreeMap<InstanceAddr, Value>) -> bool {
+    let members = configured.keys().filter(|member| is_member(&member.block.kind));
+    let mut modules = members.map(|member| &member.module.0);
+    modules.any(|module| !module.is_empty() && addr.module.0.starts_with(module))
 }

@@ -89,7 +89,7 @@ impl Provided {
 }
 
 /// Returns true for the resource types whose changes on a host precede kubeadm's setup of it.
-pub(super) fn prepares_node(kind: &str) -> bool {
+pub fn prepares_node(kind: &str) -> bool {
     matches!(kind, "container_runtime" | "host_kernel" | "host_package" | "systemd_service")
 }
 
