@@ -29,6 +29,7 @@ use super::turn::NodeHost;
 use super::{binaries, ca_key, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
+use crate::host::facts::Facts;
 use crate::host::files;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::tls::random_hex;
