@@ -257,7 +257,7 @@ variable "capture_kubernetes_keys" {
 variable "snapshot_before_changes" {
   type        = bool
   default     = true
-  description = "If true, one member's host saves a snapshot in the snapshot directory before a new etcd version, user or data directory, and before destroy. It keeps the last three."
+  description = "If true, one member's host saves a snapshot in the snapshot directory before a new etcd version, user or data directory, before an upgrade of Kubernetes, and before destroy. It keeps the last three."
 }
 
 variable "snapshot_password" {

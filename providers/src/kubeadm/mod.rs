@@ -42,3 +42,5 @@ pub use machines::RollingMachines;
 pub use node::sets_up_node;
 pub(crate) use node::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};
 pub use node_config::KubeadmNode;
+pub(crate) use node_config::upgrade::starts_upgrade;
+pub use node_config::upgrade::upgrades_components;

@@ -24,6 +24,8 @@ pub(super) const KUBELET: &str = "kubelet.service";
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 /// The backups and temporary files of a node's change. It exists until the change has ended.
 pub(super) const CHANGE_DIR: &str = "/etc/kubernetes/quorate-change";
+/// The backups and the progress of a node's upgrade.
+pub(super) const UPGRADE_DIR: &str = "/etc/kubernetes/quorate-upgrade";
 /// The kubeconfig of the cluster administrator.
 pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 /// The kubeconfig that makes a host a node.
@@ -260,12 +262,21 @@ pub(super) fn remove_node(host: &Host) -> Vec<Step> {
     let stop = unit::unit(host, KUBELET, UnitVerb::Stop);
     let files = NODE_FILES.iter().map(|file| files::remove(host, file));
     let certificates = Step::on(host, Op::RemoveTree { path, what });
-    [stop].into_iter().chain(files).chain([certificates, remove_backups(host)]).collect()
+    [stop]
+        .into_iter()
+        .chain(files)
+        .chain([certificates, remove_backups(host), remove_upgrade_dir(host)])
+        .collect()
 }
 
 /// Removes [`CHANGE_DIR`]. A plan would list an [`Op::RemoveTree`] as a loss of data.
 pub(super) fn remove_backups(host: &Host) -> Step {
     command(host, &["rm", "-rf", CHANGE_DIR])
+}
+
+/// Removes [`UPGRADE_DIR`].
+pub(super) fn remove_upgrade_dir(host: &Host) -> Step {
+    command(host, &["rm", "-rf", UPGRADE_DIR])
 }
 
 /// Returns true if kubeadm writes a file, or if Quorate does for kubeadm.

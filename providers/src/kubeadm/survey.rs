@@ -9,6 +9,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::declared::release_of;
 use super::keys::{CA, Keys, PKI};
 use super::node::{self, INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
 use crate::attrs::typed::record;
@@ -74,6 +75,8 @@ impl NodeReply {
     pub fn of(reply: &Reply) -> Option<NodeReply> {
         let Reply::Message(bytes) = reply else { return None };
         let mut reply: NodeReply = serde_json::from_slice(bytes).ok()?;
+        // A power cut can leave it empty, and it then says as little as a missing one.
+        reply.manifest = reply.manifest.filter(|text| !text.is_empty());
         reply.keys.encryption = reply.keys.encryption.map(Encryption::validated);
         let version = format!("v{}", reply.version());
         if let Some(settings) = &mut reply.settings {
@@ -90,7 +93,8 @@ impl NodeReply {
         Some(reply)
     }
 
-    fn version(&self) -> String {
+    /// Returns the version of the API server, or empty text.
+    pub fn version(&self) -> String {
         self.manifest.as_deref().and_then(node::version_in).unwrap_or_default()
     }
 
@@ -198,6 +202,25 @@ impl Summary {
             return None;
         }
         Some(parts.into_iter().collect::<Vec<_>>().join(", "))
+    }
+}
+
+/// Returns a key that sorts versions from the oldest to the newest.
+pub(super) fn release_order(version: &str) -> Option<(u32, Option<u32>)> {
+    release_of(version).ok().map(|release| (release.minor(), release.patch()))
+}
+
+/// Gives all API servers the oldest of their versions, for a cluster that Quorate upgrades. Their
+/// keys can then be captured halfway, which the replacement of a lost machine needs.
+pub(super) fn level_versions(nodes: &mut BTreeMap<String, ObservedNode>) {
+    let api_servers = nodes.values().filter(|node| node.has_api_server());
+    let versions = api_servers.map(|node| node.summary.version.clone());
+    let Some(oldest) = versions.min_by_key(|version| release_order(version)) else { return };
+    for node in nodes.values_mut().filter(|node| node.has_api_server()) {
+        node.summary.version.clone_from(&oldest);
+        if let Some(settings) = &mut node.summary.settings {
+            settings.remove("kubernetesVersion");
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use quorate_engine::quorum::{Cluster, Member, ObservedMember};
 use quorate_engine::value::Value;
 use quorate_engine::world::Step;
 
-use super::model::{CLUSTER, Index, Model};
+use super::model::{CLUSTER, EXTERNAL_ETCD, Index, Model};
 use super::test_pods;
 use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, release_of};
@@ -21,6 +21,7 @@ use crate::etcd::spec::version::release_in;
 use crate::etcd_api::membership::Change;
 use crate::etcd_api::safeguard::{CheckV2Store, SaveSnapshot};
 use crate::etcd_api::tool::Tools;
+use crate::kubeadm;
 
 /// The default `--snapshot-count` of etcd 3.5.
 const SNAPSHOT_COUNT: usize = 100_000;
@@ -171,7 +172,7 @@ impl Rollout<'_> {
         let changes_settings = self.members.iter().any(|member| member.risky_change().is_some());
         let destroys_cluster =
             !self.model.remains() && self.members.iter().any(PlannedMember::leaves);
-        if !changes_settings && !destroys_cluster {
+        if !changes_settings && !destroys_cluster && !self.starts_kubernetes_upgrade() {
             return None;
         }
         // A cluster that has never formed has no data to save.
@@ -180,10 +181,22 @@ impl Rollout<'_> {
         cluster::ClusterAttrs::of(resource.after.or(resource.before)?).snapshot_before_changes()
     }
 
+    /// Returns true if API servers of a new version are about to write to the cluster. The old ones
+    /// may be unable to read that, so a snapshot is the only way back.
+    fn starts_kubernetes_upgrade(&self) -> bool {
+        let mut clients = self.model.clients.iter().filter(|client| client.kind() == EXTERNAL_ETCD);
+        clients.any(|client| {
+            let objects = self.model.plan.objects.iter();
+            let module: Vec<_> =
+                objects.filter(|object| object.addr.module == client.addr.module).collect();
+            kubeadm::starts_upgrade(&module)
+        })
+    }
+
     /// Returns true if a member has the new settings already, or an unfinished change of them. A
     /// snapshot would then only push out the one from before that change.
     fn is_resumed(&self) -> bool {
-        if !self.model.remains() {
+        if !self.model.remains() || self.starts_kubernetes_upgrade() {
             return false;
         }
         let mut changes = self.members.iter().filter_map(PlannedMember::risky_change);

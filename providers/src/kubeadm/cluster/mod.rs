@@ -33,10 +33,10 @@ use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::external_etcd::ControlPlane;
 use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
-use super::node_config::acceptance;
+use super::node_config::{acceptance, upgrade};
 use super::readiness::NewNode;
 use super::registration::Registration;
-use super::survey::{NodeReply, ObservedNode, Summary, Verdict};
+use super::survey::{self, NodeReply, ObservedNode, Summary, Verdict};
 use super::turn::NodeHost;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
@@ -65,7 +65,7 @@ attributes! {
         required nodes: BTreeMap<String, ControlPlane>,
         /// The client URLs of all etcd members.
         required endpoints: Vec<String>,
-        /// The Kubernetes version of a new cluster. Defaults to the version of kubeadm.
+        /// The Kubernetes version that new nodes get. Defaults to the cluster's, or else kubeadm's.
         optional kubernetes_version: Option<String> = None,
         /// The `taints` and `kubelet_flags` for `kubeadm init`, by node name. They must be those of
         /// the node's `kubeadm_join`.
@@ -196,8 +196,8 @@ impl Resource for KubeadmCluster {
         let Planned { after, mut steps, .. } = request.planned;
         let prior = request.prior.unwrap_or(Value::NULL);
         let cluster = ControlPlaneAttrs::read(&after)?;
-        // Only a plan that runs `kubeadm init` writes files. It records that node as `via`.
-        let initializes = steps.iter().any(|step| matches!(step.op, Op::WriteFile { .. }));
+        // A plan that runs `kubeadm init` records that node as `via`.
+        let initializes = steps.iter().any(node::sets_up_node);
         let via = cluster.nodes.iter().find(|(_, node)| Some(&node.host) == cluster.via.as_ref());
         if initializes && let Some((name, first_node)) = via {
             // With captured keys, the existing nodes, kubeconfigs and tokens stay valid. Without
@@ -231,6 +231,9 @@ impl Resource for KubeadmCluster {
     }
 
     fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if let Some(status) = upgrade::wait_status(step, replies) {
+            return status;
+        }
         let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::Met };
         if condition == unused_etcd::CONDITION {
             return unused_etcd::status(replies);
@@ -247,9 +250,12 @@ impl Resource for KubeadmCluster {
         if let Some(status) = init::status(step, replies) {
             return status;
         }
-        let Some(nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
+        let Some(mut nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
             return node::awaited(replies);
         };
+        if declared_version(after).is_some() {
+            survey::level_versions(&mut nodes);
+        }
         // The nodes must agree before their replies are sealed. Compared with no earlier capture,
         // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
         match Verdict::of(&nodes, None) {
@@ -267,10 +273,14 @@ impl Resource for KubeadmCluster {
         replies: &[Vec<Reply>],
         env: &dyn Env,
     ) -> Result<Value, Diagnostic> {
-        let mut nodes = replies.iter().flatten().filter_map(NodeReply::of);
+        let mut nodes: Vec<NodeReply> =
+            replies.iter().flatten().filter_map(NodeReply::of).collect();
+        // See `survey::level_versions`.
+        nodes.sort_by_key(|node| survey::release_order(&node.version()));
         // The wait has checked that the nodes agree, so any node with settings stands for all.
-        let read =
-            nodes.find_map(|node| Some((node.observed().summary, node.keys, node.settings?)));
+        let read = nodes
+            .into_iter()
+            .find_map(|node| Some((node.observed().summary, node.keys, node.settings?)));
         let Some((mut summary, keys, settings)) = read else { return Ok(after) };
         // ConfigMaps that differ from the declared settings are drift, and no reason to capture.
         if is_managed(&after) {
@@ -297,6 +307,11 @@ pub fn is_managed(object: &Value) -> bool {
     DeclaredAttrs::of(object).control_plane_endpoint().is_some()
 }
 
+/// Returns the `kubernetes_version` of an object, without a `v`.
+fn declared_version(object: &Value) -> Option<String> {
+    Some(ControlPlaneAttrs::of(object).kubernetes_version()?.trim_start_matches('v').to_owned())
+}
+
 /// Returns the keys that a rebuilt control plane gets, with the paths at which it gets them.
 fn keys_for_rebuild(capture: Capture, declared: &Declared) -> Keys {
     let mut keys = capture.for_recovery().keys;
@@ -316,7 +331,8 @@ pub(super) fn declared_settings(
     keys: &Keys,
     captured: &Settings,
 ) -> Result<Settings, Refusal> {
-    let version = Captured::of(object).summary().map(|summary| summary.version);
+    let version =
+        declared_version(object).or_else(|| Some(Captured::of(object).summary()?.version));
     Declared::of(object)?.settings(&Inherited {
         version: &version.unwrap_or_default(),
         encryption_file: keys.encryption.as_ref().map(|encryption| encryption.path.as_str()),

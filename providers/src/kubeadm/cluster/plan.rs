@@ -11,8 +11,8 @@ use quorate_engine::world::{Content, Host, Step};
 
 use super::init::Init;
 use super::{
-    Captured, ControlPlaneAttrs, Joining, SCHEMA, fixed_settings, is_managed, missing_nodes,
-    unused_etcd,
+    Captured, ControlPlaneAttrs, Joining, SCHEMA, declared_version, fixed_settings, is_managed,
+    missing_nodes, unused_etcd,
 };
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
@@ -27,8 +27,9 @@ use crate::kubeadm::declared::{Declared, DeclaredAttrs, Inherited, release_of};
 use crate::kubeadm::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
 use crate::kubeadm::node_config::acceptance;
+use crate::kubeadm::node_config::upgrade::is_behind;
 use crate::kubeadm::readiness::NewNode;
-use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
+use crate::kubeadm::survey::{self, ObservedNode, Summary, Verdict};
 use crate::kubeadm::{api_client, binaries};
 
 /// The phases whose results are in etcd, where the operator may have changed them.
@@ -53,7 +54,7 @@ struct Case<'a> {
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let prior = request.prior.unwrap_or(&Value::NULL);
     let refreshed = request.prior.or(request.found);
-    let case = Case {
+    let mut case = Case {
         request,
         wanted: ControlPlaneAttrs::read(request.proposed)?,
         prior,
@@ -62,6 +63,9 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
             .and_then(|object| ControlPlaneAttrs::of(object).observed())
             .unwrap_or_default(),
     };
+    if case.wanted.kubernetes_version.is_some() {
+        survey::level_versions(&mut case.nodes);
+    }
     if let Some(rule) = missing_nodes::rule_against_going_on(request, &case.wanted, &case.nodes) {
         return Ok(Planned::held_back(request, rule));
     }
@@ -90,7 +94,6 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
             let is_rebuild = case.node_to_initialize().is_some();
             fixed_settings::check(request, case.config_map_fields(), is_rebuild)?;
         }
-        planned.warnings.extend(case.upgrade_warning());
     }
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
@@ -183,25 +186,17 @@ impl Case<'_> {
         removed.map(|name| node::delete(via, name)).collect()
     }
 
-    /// Warns for as long as the configuration names a version that the cluster has not reached.
-    fn upgrade_warning(&self) -> Option<Diagnostic> {
-        let configured = self.wanted.kubernetes_version.as_ref()?;
-        let configured_release = release_of(configured).ok()?;
-        let running = self.api_servers().map(|(_, node)| &node.summary.version);
-        // Without an API server, a rebuild gives the cluster its captured version.
-        let mut versions: Vec<&String> = running.collect();
-        if versions.is_empty() {
-            versions.push(&self.captured.as_ref()?.version);
+    /// Returns true if the job must end by capturing the version that an upgrade gives the nodes.
+    fn captures_upgrade(&self) -> bool {
+        let Some(declared) = declared_version(self.request.proposed) else { return false };
+        let captured = self.captured.as_ref().map(|captured| captured.version.as_str());
+        if !is_behind(captured, &declared) || self.request.is_part_of_restore {
+            return false;
         }
-        let behind = versions.into_iter().find(|version| {
-            release_of(version).is_ok_and(|release| configured_release.is_ahead_of(release))
-        })?;
-        let detail = format!(
-            "`kubernetes_version` is {configured}, but the cluster runs {behind}. Quorate does not \
-             upgrade Kubernetes."
-        );
-        let help = format!("Run `kubeadm upgrade`, or set `kubernetes_version` to \"{behind}\".");
-        Some(Diagnostic::warning("Kubernetes is not upgraded", detail).help(help))
+        // An upgrade starts only in a healthy cluster, which an offline plan cannot see. Later, a
+        // capture that no API server answers would keep the nodes from being repaired.
+        let is_start = declared_version(self.prior) != Some(declared) && !self.request.in_flight;
+        is_start || self.config_map_fields().is_some()
     }
 
     /// Describes the settings that a capture replaces. Anyone who can write to kubeadm's ConfigMaps
@@ -310,10 +305,12 @@ impl Case<'_> {
 
     /// Names all that a rebuild takes from the previous nodes besides their key pairs.
     fn rebuild_note(&self, encryption_file: Option<&str>) -> String {
-        let version = self.captured.as_ref().map_or("", |captured| &captured.version);
-        let mut note = format!(
-            "its settings are those of the configuration, with the captured version {version}"
-        );
+        let captured = self.captured.as_ref().map_or("", |captured| &captured.version);
+        let version = match declared_version(self.request.proposed) {
+            Some(declared) if declared != captured => format!("declared version {declared}"),
+            _ => format!("captured version {captured}"),
+        };
+        let mut note = format!("its settings are those of the configuration, with the {version}");
         if let Some(path) = encryption_file {
             let keys = Captured::of(self.prior).encryption_keys().unwrap_or_default();
             note += &format!(" and the captured encryption keys {keys:?} in {path}");
@@ -326,12 +323,13 @@ impl Case<'_> {
     fn follow(&self, planned: &mut Planned) {
         let hosts: Vec<&Host> = self.api_servers().map(|(host, _)| &**host).collect();
         let all_have_joined = self.nodes.values().all(|node| node.is_node);
-        let joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
+        let mut joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
             Verdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
                 // Without all nodes, it gets those of the state, which the others had at plan time.
                 let has_all_nodes = missing_nodes::names(self.request, &self.wanted).is_empty();
-                if self.runs_kubeadm() && !all_have_joined && !hosts.is_empty() && has_all_nodes {
+                let is_needed = !all_have_joined || self.captures_upgrade();
+                if self.runs_kubeadm() && is_needed && !hosts.is_empty() && has_all_nodes {
                     self.capture(&hosts, planned);
                 }
                 Joining {
@@ -359,6 +357,8 @@ impl Case<'_> {
         if !self.runs_kubeadm() {
             return;
         }
+        // In a half-upgraded cluster, a new node has the new version at once.
+        joining.version = declared_version(self.request.proposed).or(joining.version);
         let stored_via = ControlPlaneAttrs::of(self.prior).via();
         let has_same_nodes =
             attrs::same(self.prior, self.request.proposed, &[Names::<ControlPlaneAttrs>::nodes]);
@@ -457,12 +457,15 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
 
 /// Returns the version with which `kubeadm init` runs on `node`, if it is known.
 fn initial_version(config: &Value, prior: &Value, node: &str) -> Option<String> {
-    // That version wrote the data in etcd. The configured one predates any upgrade.
+    // Its binaries are the ones that the node gets. The way back from an upgrade relies on this.
+    if let Some(declared) = declared_version(config) {
+        return Some(declared);
+    }
+    // That version wrote the data in etcd.
     if let Some(captured) = Captured::of(prior).summary() {
         return Some(captured.version);
     }
-    let configured = ControlPlaneAttrs::of(config).kubernetes_version();
-    configured.or_else(|| facts(config, node)?.kubeadm_version)
+    facts(config, node)?.kubeadm_version
 }
 
 /// Returns the settings with which `kubeadm init` runs on `node`.

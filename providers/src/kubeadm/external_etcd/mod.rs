@@ -111,6 +111,10 @@ impl<'r> Observed<'r> {
     fn etcd_servers(&self) -> Option<String> {
         let Reply::File(file) = self.manifest else { return None };
         let text = String::from_utf8_lossy(file.content.as_deref().unwrap_or_default());
+        // A power cut has emptied it, and no edit of a flag could repair that.
+        if text.is_empty() {
+            return None;
+        }
         Some(flag_in(&text, "etcd-servers").unwrap_or_default().to_owned())
     }
 

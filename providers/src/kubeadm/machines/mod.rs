@@ -1,10 +1,11 @@
 //! Gives the changes of a plan their [turns](super::turn): restarts of a container runtime or a
-//! kubelet, and removals of nodes.
+//! kubelet, upgrades, and removals of nodes.
 
 mod backup;
 mod preparation;
 mod removal;
 mod service;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +53,10 @@ impl Machines for RollingMachines {
                 "systemd_service" => planner.restart_service(object),
                 "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
                 "kubeadm_node" | "kubeadm_external_etcd" => planner.reconfigure_nodes(object),
-                "kubeadm_cluster" => planner.remove_control_plane_nodes(object),
+                "kubeadm_cluster" => {
+                    planner.remove_control_plane_nodes(object);
+                    planner.upgrade_nodes(object);
+                }
                 "kubeadm_join" => planner.remove_node(object),
                 _ => {}
             }
@@ -85,6 +89,8 @@ enum Rank {
     Service,
     /// See [`quorate_engine::provider::Planned::rollout_rank`].
     Settings(u8),
+    /// The new release may need the new runtime.
+    Upgrade,
     /// Evicted pods need the other nodes, and a blocked drain should hold up nothing else.
     Removal,
 }

@@ -55,7 +55,7 @@ fn position_of_deletion(object: &ObjectChange<'_>, node: &NodeHost) -> Option<us
 }
 
 impl<'a> Planner<'a> {
-    fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a Rollout> {
+    pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a Rollout> {
         let name = Kubernetes::name_of(&object.addr.module);
         self.clusters.iter().find(|rollout| rollout.cluster.name == name)
     }

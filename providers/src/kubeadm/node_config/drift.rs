@@ -13,6 +13,7 @@ use quorate_engine::world::EffectRequirement;
 use super::Condition;
 use super::effect::Effect;
 use super::reading::{Documents, KUBELET, Reading, ReadingRequest, Versions};
+use super::upgrade::is_behind;
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::{ENCRYPTION_VOLUME, Settings};
@@ -46,6 +47,7 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
         is_stopped: reading.is_set_up && is_control_plane && !has_api_server,
         lacks_ca_key: has_api_server && !reading.has_ca_key,
         unfinished: reading.unfinished.clone(),
+        upgrade: reading.progress(),
         rejection,
         obstacle: None,
         effect: Effect::FULL,
@@ -120,9 +122,8 @@ impl<'a> Comparison<'a> {
 
     /// Fails with the reason, and what to do about it, if regenerating the files is not safe.
     ///
-    /// A repair has kubeadm write the files anew from the declared settings. That could undo a part
-    /// of an unfinished upgrade, or switch to an encryption file that lacks the keys of stored
-    /// Secrets.
+    /// A repair has kubeadm write the files anew from the declared settings. That could switch to
+    /// an encryption file that lacks the keys of stored Secrets.
     fn drift(&self) -> Result<Drift, String> {
         let mut drift = Drift::new();
         let kubelet = &self.reading.documents.kubelet;
@@ -132,7 +133,6 @@ impl<'a> Comparison<'a> {
             drift.insert(KUBELET.to_owned(), self.in_kubelet(kubelet));
         }
         if let Some(address) = &self.request.address {
-            self.check_upgrade()?;
             self.check_encryption()?;
             for component in Component::ALL {
                 drift.insert(component.name().to_owned(), self.in_manifest(component)?);
@@ -146,6 +146,7 @@ impl<'a> Comparison<'a> {
         }
         drift.retain(|_, changes| !changes.is_empty());
         self.add_outdated(&mut drift);
+        self.leave_to_upgrade(&mut drift);
         Ok(drift)
     }
 
@@ -168,11 +169,14 @@ impl<'a> Comparison<'a> {
             EffectRequirement::Arguments { .. } => true,
             // The repair of that file includes the restart.
             EffectRequirement::Loaded { path, .. } if drift.contains_key(path) => false,
+            // `kubeadm upgrade` has written it for the next kubelet.
+            EffectRequirement::Loaded { path, .. } if path == KUBELET_CONFIG => {
+                !self.awaits_new_kubelet()
+            }
             // Any other file may be half edited, or lack an encryption key, and no rollback could
             // bring back what the process has. A check names it, and the operator restarts.
             EffectRequirement::Loaded { path, .. } => {
-                path == KUBELET_CONFIG
-                    || self.declared.wanted.files.contains_key(path)
+                self.declared.wanted.files.contains_key(path)
                     || certificates::renewed_paths().contains(path)
             }
             EffectRequirement::KubeletHas(setting) => {
@@ -182,21 +186,25 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// A node that `kubeadm upgrade` has not reached yet would put its old version back into the
-    /// ConfigMap, from which the upgrade of the remaining nodes takes the new one.
-    fn check_upgrade(&self) -> Result<(), String> {
-        let Some(running) = &self.reading.version else { return Ok(()) };
-        let Some(config_maps) = &self.reading.config_maps else { return Ok(()) };
-        let Some(recorded) = config_maps.version() else { return Ok(()) };
-        let Ok(running_release) = release_of(running) else { return Ok(()) };
-        if release_of(recorded).is_ok_and(|release| release.is_ahead_of(running_release)) {
-            return Err(format!(
-                "it runs Kubernetes {running:?}, and the ConfigMap kubeadm-config has \
-                 {recorded:?}. Finish the upgrade with `kubeadm upgrade node`, or correct the \
-                 ConfigMap"
-            ));
+    /// Removes the differences that an upgrade has caused, and that the rest of it settles.
+    fn leave_to_upgrade(&self, drift: &mut Drift) {
+        let progress = self.reading.progress();
+        if progress.is_unfinished {
+            drift.clear();
         }
-        Ok(())
+        if progress.is_kubelet_unfinished {
+            drift.remove(KUBELET);
+        }
+        // A newer kubeadm has written them, and the nodes that have it compare them.
+        if progress.config_map.is_some_and(|new| is_behind(self.reading.version.as_deref(), &new)) {
+            drift.remove(CONFIG_MAPS);
+        }
+    }
+
+    /// Returns true if the node's components have been upgraded, and its kubelet has not.
+    fn awaits_new_kubelet(&self) -> bool {
+        let Some(components) = &self.reading.version else { return false };
+        is_behind(self.reading.kubelet_version.as_deref(), components)
     }
 
     /// A regenerated manifest keeps only an encryption configuration that was recognized. Without

@@ -16,6 +16,7 @@ mod other_pods;
 mod plan;
 mod reading;
 mod steps;
+pub(super) mod upgrade;
 mod waits;
 
 use std::collections::BTreeMap;
@@ -32,6 +33,7 @@ use quorate_engine::world::{Ask, Reply, Step};
 use self::drift::Drift;
 use self::effect::Effect;
 use self::reading::Reading;
+use self::upgrade::progress::Progress;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
 use crate::attrs::host::ManagedHost;
@@ -46,11 +48,13 @@ pub(super) use self::waits::unless_crashing;
 const RENEW_ONLY: &str = "renew_only";
 
 record! {
-    /// What a node has that the configuration does not declare. A worker has only `cgroup_driver`.
+    /// What a node has that the configuration does not declare, and the versions that it has
+    /// finished upgrading to. A worker has only `kubelet_version` and `cgroup_driver`.
     /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
     /// `listeners` has the address and port of each component, by name.
     struct Running {
         version: Option<String>,
+        kubelet_version: Option<String>,
         encryption_file: Option<String>,
         cgroup_driver: Option<String>,
         expire_at: Option<i64>,
@@ -66,6 +70,7 @@ record! {
     /// - `is_stopped`: it has no manifest for its API server.
     /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
     /// - `unfinished`: the names of the programs that an interrupted run was changing.
+    /// - `upgrade`: how far an upgrade has come.
     /// - `rejection`: kubeadm's error about the configured settings.
     /// - `obstacle`: why kubeadm must not regenerate its files.
     /// - `effect`: what would keep the settings from taking effect.
@@ -75,6 +80,7 @@ record! {
         is_stopped: bool,
         lacks_ca_key: bool,
         unfinished: Vec<String>,
+        upgrade: Progress,
         rejection: Option<String>,
         obstacle: Option<String>,
         effect: Effect,
@@ -89,6 +95,7 @@ impl Condition {
         is_stopped: false,
         lacks_ca_key: false,
         unfinished: Vec::new(),
+        upgrade: Progress::NONE,
         rejection: None,
         obstacle: None,
         effect: Effect::FULL,
@@ -109,6 +116,8 @@ attributes! {
         optional other_api_servers: BTreeMap<String, String> = [],
         /// The client URLs of all etcd members. A worker needs none.
         optional endpoints: Vec<String> = [],
+        /// The Kubernetes version, whose binaries must be staged. A node that is behind is upgraded.
+        optional kubernetes_version: Option<String> = None,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
         optional cri_socket: Option<String> = None,
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.
@@ -191,7 +200,7 @@ impl Resource for KubeadmNode {
         if recorded.is_some() && !reading.is_set_up && condition.rejection.is_none() {
             return Seen::Absent;
         }
-        let running = if condition.is_stopped { recorded } else { reading.running() };
+        let running = if condition.is_stopped { recorded } else { reading.running_since(recorded) };
         let seen =
             [NodeAttrs::drift(drift), NodeAttrs::running(running), NodeAttrs::condition(condition)];
         Seen::Present(attrs::with(&unchanged, seen))

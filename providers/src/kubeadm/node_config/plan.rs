@@ -10,6 +10,7 @@ use time::{Duration, OffsetDateTime};
 use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
 use super::reading::KUBELET;
 use super::steps::{Procedure, Work};
+use super::upgrade::{self, NodeVersions, is_behind};
 use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, other_pods, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -37,7 +38,7 @@ struct Case<'a> {
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let seen = NodeAttrs::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
     let wanted = Declared::known(request.proposed)?;
-    let case = Case {
+    let mut case = Case {
         request,
         node: NodeAttrs::read(request.proposed)?,
         recorded: request.prior.map_or_else(|| Ok(wanted.clone()), Declared::of)?,
@@ -71,10 +72,14 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         return Ok(planned);
     }
     match &running {
-        Some(running) => case.converge(running, &mut planned)?,
+        Some(running) => {
+            case.yield_to_manual_upgrade(running);
+            case.converge(running, &mut planned)?;
+        }
         None => case.await_setup(&mut planned)?,
     }
-    if !planned.steps.is_empty() {
+    // `machines/upgrade.rs` adds the steps of an upgrade.
+    if !planned.steps.is_empty() || case.awaits_upgrade() {
         planned.steps.push(waits::read_again(&case.node));
         let settled = attrs::with(&planned.after, [NodeAttrs::condition(Condition::HEALTHY)]);
         planned.after = attrs::with_unknown(&settled, &SCHEMA, &[Names::<NodeAttrs>::running]);
@@ -121,6 +126,7 @@ impl Case<'_> {
         }
         self.add_renewal(running, &mut work, &mut notes, planned)?;
         self.add_unfinished(&mut work, &mut notes);
+        self.add_return(running, &mut work, &mut notes)?;
         if work == Work::default() {
             return Ok(());
         }
@@ -137,6 +143,7 @@ impl Case<'_> {
             wanted: &self.wanted,
             work: &work,
             is_renewal_only: self.is_renewal_only,
+            cluster_version: self.cluster_version(running),
             is_serving: !self.condition.is_unready,
             excused: self.excused(),
             now: self.request.now,
@@ -149,6 +156,73 @@ impl Case<'_> {
         planned.rollback = Some(rollback);
         planned.notes = notes;
         planned.rollout_rank = Some(self.rank());
+        Ok(())
+    }
+
+    fn declared_version(&self) -> Option<String> {
+        upgrade::wanted_version(self.request.proposed)
+    }
+
+    fn awaits_upgrade(&self) -> bool {
+        if self.is_renewal_only || self.condition.is_stopped {
+            return false;
+        }
+        let Some(versions) = self.request.prior.and_then(NodeVersions::of) else { return false };
+        self.declared_version().is_some_and(|wanted| versions.need_upgrade(&wanted))
+    }
+
+    /// Returns the declared version if the ConfigMaps have it, and the node does not yet.
+    fn cluster_version(&self, running: &Running) -> Option<String> {
+        let declared = self.declared_version()?;
+        if self.condition.upgrade.config_map.as_ref() != Some(&declared) {
+            return None;
+        }
+        is_behind(running.version.as_deref(), &declared).then_some(declared)
+    }
+
+    /// A node that somebody's `kubeadm upgrade` has not reached yet would put its old version back
+    /// into the ConfigMap, from which the upgrade of the remaining nodes takes the new one.
+    fn yield_to_manual_upgrade(&mut self, running: &Running) {
+        let Some(own) = &running.version else { return };
+        let Some(recorded) = &self.condition.upgrade.config_map else { return };
+        if !is_behind(Some(own), recorded) {
+            return;
+        }
+        // The upgrade is Quorate's own.
+        if self.cluster_version(running).is_some() || self.is_upgrade_withdrawn(running) {
+            return;
+        }
+        let obstacle = format!(
+            "it runs Kubernetes {own:?}, and the ConfigMap kubeadm-config has {recorded:?}. Finish \
+             the upgrade with `kubeadm upgrade node`, or correct the ConfigMap"
+        );
+        self.condition.obstacle.get_or_insert(obstacle);
+        self.drift.clear();
+    }
+
+    /// Returns true if the node is half upgraded, and its old version is declared again.
+    fn is_upgrade_withdrawn(&self, running: &Running) -> bool {
+        self.condition.upgrade.is_unfinished && self.declared_version() == running.version
+    }
+
+    /// Takes a half-upgraded node back to its old version, if that is declared, or if the node
+    /// changes in another way. Its files would otherwise be a mix that no kubeadm generates.
+    fn add_return(
+        &self,
+        running: &Running,
+        work: &mut Work,
+        notes: &mut Vec<String>,
+    ) -> Result<(), Refusal> {
+        let Some(old) = &running.version else { return Ok(()) };
+        if !self.condition.upgrade.is_unfinished || self.is_renewal_only {
+            return Ok(());
+        }
+        if *work == Work::default() && !self.is_upgrade_withdrawn(running) {
+            return Ok(());
+        }
+        self.check_no_obstacle()?;
+        work.abandon_upgrade();
+        notes.push(format!("return {} to Kubernetes {old}", self.node.node_name));
         Ok(())
     }
 
@@ -165,7 +239,8 @@ impl Case<'_> {
 
     /// Returns the node's place among the nodes that change.
     fn rank(&self) -> u8 {
-        let is_unfinished = !self.condition.unfinished.is_empty();
+        let is_unfinished =
+            !self.condition.unfinished.is_empty() || self.condition.upgrade.is_unfinished;
         // A node that is down takes nothing away, and the others may have to wait until it serves.
         // What an interrupted run has written may be bad, so it is verified or rolled back before
         // a node that serves gets it too.

@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::other_pods::{self, OtherPods};
+use super::upgrade::addons;
+use super::upgrade::progress::{Progress, UpgradeReading};
 use super::{NodeAttrs, Running, steps, waits};
 use crate::kube::container::Container;
 use crate::kube::encryption;
@@ -32,7 +34,7 @@ use crate::kubeadm::programs::ask;
 /// The name of the kubelet among the programs of a node.
 pub(super) const KUBELET: &str = "kubelet";
 /// What a dry run uses for values that are not compared, so that kubeadm detects nothing.
-const ANY_ADDRESS: &str = "192.0.2.1";
+pub(super) const ANY_ADDRESS: &str = "192.0.2.1";
 const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
 /// The certificate directory of a dry run, which does not exist. kubeadm takes a `ca.crt` without
 /// its key, as on a worker, for an external CA, and then fails unless it finds all certificates.
@@ -69,8 +71,11 @@ pub(super) struct Reading {
     pub excused: Parts,
     pub has_ca_key: bool,
     pub kubeadm_version: Option<String>,
-    /// The Kubernetes version of its API server.
+    /// The Kubernetes version of its API server, or the old one while that is half upgraded.
     pub version: Option<String>,
+    /// The same for its kubelet.
+    pub kubelet_version: Option<String>,
+    upgrade: UpgradeReading,
     pub encryption: Option<encryption::Mount>,
     pub documents: Documents,
     /// The ConfigMaps, if its API server returns them.
@@ -130,14 +135,16 @@ impl ReadingRequest {
     pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let mut reading = self.read_files(caller).await?;
         if let Some(settings) = &self.settings {
-            let (generated, files, unfinished, (is_ready, config_maps), excused) = tokio::try_join!(
+            let (generated, files, unfinished, (is_ready, config_maps), excused, addons) = tokio::try_join!(
                 self.generate(caller, settings, &reading),
                 digests(caller, settings),
                 unfinished(caller, reading.version.as_deref()),
                 ask_api_server(caller, &reading),
                 excused(caller),
+                addons_version(caller, &settings.wanted, &reading),
             )?;
             reading.excused = excused;
+            reading.upgrade.addons = addons;
             reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
@@ -167,16 +174,20 @@ impl ReadingRequest {
     async fn read_files(&self, caller: &Caller) -> Result<Reading, WorldError> {
         let mut reading = Reading::default();
         // These share a round trip.
-        let (own_files, certificates, kubeadm_version) = tokio::try_join!(
+        let (own_files, certificates, kubeadm_version, upgrade) = tokio::try_join!(
             read_own_files(caller),
             ask(caller, certificates::queries()),
             ask(caller, vec![Query::KubeadmVersion]),
+            UpgradeReading::read(caller),
         )?;
         reading.add_own_files(own_files, self.address.is_some());
         reading.add_certificates(&certificates);
         if let [Reply::Value(version)] = &kubeadm_version[..] {
             let version = version.as_str().unwrap_or_default();
             reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
+        }
+        if reading.is_set_up {
+            reading.add_upgrade(upgrade, self.address.is_some());
         }
         Ok(reading)
     }
@@ -266,11 +277,52 @@ impl Reading {
         }
         Some(Running {
             version: self.version.clone(),
+            kubelet_version: self.kubelet_version.clone(),
             encryption_file: self.encryption.as_ref().map(|mount| mount.path.clone()),
             cgroup_driver: self.documents.kubelet.get("cgroupDriver").cloned(),
             expire_at: self.expire_at,
             listeners,
         })
+    }
+
+    /// Like [`Reading::running`], with the `recorded` values of what could not be read.
+    pub fn running_since(&self, recorded: Option<Running>) -> Option<Running> {
+        let mut running = self.running()?;
+        let Some(recorded) = recorded else { return Some(running) };
+        running.kubelet_version = running.kubelet_version.or(recorded.kubelet_version);
+        // A power cut during an upgrade has taken the manifest. The next must still decrypt.
+        if !self.documents.pods.contains_key(Component::ApiServer.name()) {
+            running.encryption_file = recorded.encryption_file;
+        }
+        Some(running)
+    }
+
+    /// Returns how far an upgrade has come.
+    pub fn progress(&self) -> Progress {
+        Progress {
+            config_map: self.config_maps.as_ref().and_then(Settings::version).map(str::to_owned),
+            addons: self.upgrade.addons.clone(),
+            is_unfinished: self.upgrade.components_from.is_some(),
+            is_kubelet_unfinished: self.upgrade.kubelet_from.is_some(),
+        }
+    }
+
+    /// Gives the half-upgraded parts their old versions.
+    fn add_upgrade(&mut self, mut upgrade: UpgradeReading, is_control_plane: bool) {
+        // The new kubeadm is installed last. Whoever finishes by hand installs it too, and the old
+        // version would then downgrade the node.
+        let has_new_kubeadm = self.version.is_some()
+            && self.version != upgrade.components_from
+            && self.kubeadm_version == self.version;
+        if has_new_kubeadm || !is_control_plane {
+            upgrade.components_from = None;
+        }
+        if let Some(old) = &upgrade.components_from {
+            self.version = Some(old.clone());
+            self.documents.pods.retain(|_, pod| !pod.is_empty());
+        }
+        self.kubelet_version = upgrade.kubelet_from.clone().or(upgrade.installed_kubelet.clone());
+        self.upgrade = upgrade;
     }
 
     /// Returns what kubeadm generates from the wanted settings, if it has accepted them.
@@ -440,6 +492,18 @@ async fn ask_api_server(
         tokio::try_join!(caller.answer(&readiness), caller.answer(&settings))?;
     let is_ready = matches!(readiness, Reply::Http { status: 200, .. });
     Ok((is_ready, api_client::settings_in(&settings)))
+}
+
+async fn addons_version(
+    caller: &Caller,
+    declared: &Declared,
+    reading: &Reading,
+) -> Result<Option<String>, WorldError> {
+    if reading.version.is_none() {
+        return Ok(None);
+    }
+    let Some(ask) = addons::ask(&caller.host, declared) else { return Ok(None) };
+    Ok(addons::version_in(&caller.answer(&ask.query).await?))
 }
 
 async fn excused(caller: &Caller) -> Result<Parts, WorldError> {

@@ -17,10 +17,12 @@ use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 
 use super::reading::{ReadingRequest, Versions};
+use super::upgrade::progress::{self, Stage};
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, Running};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kubeadm::binaries::Binary;
 use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
@@ -46,6 +48,7 @@ pub(super) struct Work {
     pub restarted: BTreeSet<Component>,
     /// True if the ConfigMaps are uploaded. A worker ignores it.
     pub uploads: bool,
+    abandons_upgrade: bool,
     downloads_kubelet_config: bool,
     pub restarts_kubelet: bool,
     /// True if an interrupted run may have changed any of the node's certificates and files.
@@ -63,6 +66,15 @@ impl Work {
     pub fn renew(&mut self) {
         self.renews = true;
         self.restarted.extend(Component::ALL);
+    }
+
+    /// Generates everything again that an unfinished `kubeadm upgrade` may have written.
+    pub fn abandon_upgrade(&mut self) {
+        self.abandons_upgrade = true;
+        for component in Component::ALL {
+            self.regenerate(component);
+        }
+        self.reconfigure_kubelet();
     }
 
     pub fn reissue_serving_certificate(&mut self) {
@@ -94,6 +106,8 @@ pub(super) struct Procedure<'a> {
     pub wanted: &'a Declared,
     pub work: &'a Work,
     pub is_renewal_only: bool,
+    /// The version that the ConfigMaps must keep, if an upgrade has not reached this node yet.
+    pub cluster_version: Option<String>,
     /// True if the node's API server was ready when the plan was made.
     pub is_serving: bool,
     /// What was not known to work on the node when the plan was made.
@@ -113,6 +127,9 @@ impl Procedure<'_> {
     pub fn steps(&self) -> Result<(Vec<Step>, Rollback), Refusal> {
         let host = self.host();
         let mut steps = Vec::new();
+        if self.work.abandons_upgrade {
+            steps.extend(progress::abandon(host));
+        }
         if self.work.restarted.contains(&Component::ApiServer) {
             let others: Vec<&String> = self.node.other_api_servers.values().collect();
             steps.extend(restart::until_another_address_is_ready(host, &others));
@@ -153,6 +170,10 @@ impl Procedure<'_> {
         }
         let rollback = Rollback { covers, steps: self.rollback()? };
         steps.push(node::remove_backups(host));
+        // This comes last, because those backups have the manifests of the new version.
+        if self.work.abandons_upgrade {
+            steps.extend(Stage::Components.end(host));
+        }
         Ok((steps, rollback))
     }
 
@@ -267,7 +288,7 @@ impl Procedure<'_> {
             steps.extend(self.gate(&[]));
         }
         if work.uploads {
-            steps.push(self.upload());
+            steps.extend(self.upload(self.wanted)?);
         }
         Ok(steps)
     }
@@ -324,7 +345,8 @@ impl Procedure<'_> {
             if self.work.restarts_kubelet && self.is_serving {
                 steps.push(restart::until_ready(host));
             }
-            steps.extend([write_config, self.upload()]);
+            steps.push(write_config);
+            steps.extend(self.upload(self.recorded)?);
         }
         steps.push(node::remove_backups(host));
         Ok(steps)
@@ -437,6 +459,10 @@ impl Procedure<'_> {
     /// none.
     fn write_config(&self, declared: &Declared) -> Result<Option<Step>, Refusal> {
         let Some(version) = &self.running.version else { return Ok(None) };
+        self.write_config_at(declared, version).map(Some)
+    }
+
+    fn write_config_at(&self, declared: &Declared, version: &str) -> Result<Step, Refusal> {
         let settings = declared.settings(&Inherited {
             version,
             encryption_file: self.running.encryption_file.as_deref(),
@@ -450,7 +476,7 @@ impl Procedure<'_> {
         };
         let config = settings.init_config(&node, &ExternalEtcd::new(self.node.endpoints.clone()));
         let content = Content::Plain(config.as_bytes().into());
-        Ok(Some(node::write(self.host(), &config_path(), content)))
+        Ok(node::write(self.host(), &config_path(), content))
     }
 
     fn kubeadm(&self, words: &[&str]) -> Step {
@@ -460,8 +486,19 @@ impl Procedure<'_> {
         )
     }
 
-    fn upload(&self) -> Step {
-        self.kubeadm(&["init", "phase", "upload-config", "all"])
+    /// Uploads the `declared` settings, which [`Procedure::write_config`] must have written.
+    fn upload(&self, declared: &Declared) -> Result<Vec<Step>, Refusal> {
+        let phase = ["init", "phase", "upload-config", "all"];
+        let mut steps = vec![self.kubeadm(&phase)];
+        // The node's own kubeadm runs in any case, because the upload also annotates its Node.
+        if let Some(version) = &self.cluster_version {
+            let kubeadm = Binary::Kubeadm.staged(version);
+            let path = config_path();
+            let words = [&[kubeadm.as_str()][..], &phase, &["--config", &path]].concat();
+            steps.push(self.write_config_at(declared, version)?);
+            steps.push(node::command(self.host(), &words));
+        }
+        Ok(steps)
     }
 
     fn current_listener(&self, component: Component) -> String {

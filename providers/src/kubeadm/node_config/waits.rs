@@ -9,6 +9,7 @@ use serde_json::json;
 
 use super::NodeAttrs;
 use super::reading::{Reading, ReadingRequest};
+use super::upgrade::addons;
 use crate::host::{files, steps};
 use crate::kube::fields::Fields;
 use crate::kubeadm::component::Component;
@@ -36,6 +37,10 @@ enum Awaited {
     KubeletHealthy,
     /// The host has returned a reading of the node, for the state to record.
     Read,
+    /// No kubeadm runs on the host.
+    KubeadmExited,
+    /// kubeadm's add-ons have this version. If not, the wait fails at once.
+    AddonsHave(String),
 }
 
 /// What a wait does if the component's log shows that it has exited with an error.
@@ -127,6 +132,24 @@ pub(super) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option
     Some(wait(host, Awaited::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
 }
 
+/// Waits for the kubeadm of an interrupted run, wherever that is installed.
+pub(super) fn until_kubeadm_has_exited(host: &Host) -> Step {
+    let asks = vec![steps::ask(host, Query::Executable { name: "kubeadm".to_owned() })];
+    let what = "no earlier kubeadm is running".to_owned();
+    wait(host, Awaited::KubeadmExited, what, asks, node::LIMIT)
+}
+
+/// Fails unless kubeadm's add-ons have a version. `ask` is from [`addons::ask`].
+pub(super) fn until_addons_have(host: &Host, ask: Ask, version: &str) -> Step {
+    let what = "kubeadm has upgraded its add-ons".to_owned();
+    wait(host, Awaited::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
+}
+
+/// Returns true if a step is one of this module's waits.
+pub(super) fn is_wait(step: &Step) -> bool {
+    matches!(&step.op, Op::Await { condition, .. } if Awaited::deserialize(condition).is_ok())
+}
+
 /// Evaluates a wait of a node's change.
 pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
@@ -139,6 +162,8 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
         (Awaited::SetUp, [Reply::File(_)]) => WaitStatus::Met,
         (Awaited::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
         (Awaited::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
+        (Awaited::KubeadmExited, _) => node::awaited(replies),
+        (Awaited::AddonsHave(version), [reply]) => addons::status(reply, &version),
         (Awaited::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
         (Awaited::KubeletHealthy, _) => {
             failure_log::explained(pending("it does not respond"), step, replies)

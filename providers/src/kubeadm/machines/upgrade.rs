@@ -1,0 +1,236 @@
+//! Puts the upgrades of a cluster's nodes in order:
+//!
+//! 1. All nodes get the images, and check their settings.
+//! 2. The components are upgraded, on one node at a time.
+//! 3. The kubelets are upgraded, one at a time, those of the workers last.
+//!
+//! No kubelet may be newer than any API server, so a control plane node has two turns, but its
+//! object has only one job. The first two parts therefore run in the job of the `kubeadm_cluster`,
+//! which all nodes wait for, and which ends by capturing the new version.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Help, Quorate, Scope, help};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Job;
+use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange, Protection};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Op, Step};
+
+use super::{Planner, Rank, kind, rollout_of};
+use crate::kubeadm::cluster;
+use crate::kubeadm::component::Component;
+use crate::kubeadm::node_config::upgrade::{KubeadmUpgrade, NodeUpgrade, is_behind};
+use crate::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Rollout};
+
+/// A running node that the plan covers.
+struct Node<'a> {
+    addr: &'a InstanceAddr,
+    job: Option<Job>,
+    machine: &'a NodeHost,
+    upgrade: NodeUpgrade,
+}
+
+impl Node<'_> {
+    fn needs_upgrade(&self) -> bool {
+        self.upgrade.versions.need_upgrade(&self.upgrade.to)
+    }
+
+    fn has_old_components(&self) -> bool {
+        is_behind(self.upgrade.versions.components.as_deref(), &self.upgrade.to)
+    }
+
+    fn sees_old_addons(&self) -> bool {
+        is_behind(self.upgrade.versions.addons.as_deref(), &self.upgrade.to)
+    }
+
+    /// Returns its place in the order. What an interrupted run has begun is proven before another
+    /// node gets it, and a broken node has nothing to lose.
+    fn rank(&self, rollout: &Rollout) -> [bool; 3] {
+        let versions = &self.upgrade.versions;
+        let is_resumed = versions.is_unfinished || versions.is_kubelet_unfinished;
+        [!self.machine.is_control_plane, !is_resumed, !rollout.is_broken(self.machine)]
+    }
+
+    fn turn(&self, rollout: &Rollout, programs: &[&str], from: &str, is_resumed: bool) -> NodeTurn {
+        let action = MachineAction::Upgrade {
+            programs: programs.iter().map(|name| (*name).to_owned()).collect(),
+            from: from.to_owned(),
+            to: self.upgrade.to.clone(),
+        };
+        let attempt = if is_resumed { Attempt::Resumed } else { Attempt::First };
+        let mut turn = rollout.turn(self.machine, action, attempt);
+        turn.disruption.objects.push(self.addr.clone());
+        turn
+    }
+}
+
+impl<'a> Planner<'a> {
+    /// Upgrades the nodes of a `kubeadm_cluster` that are behind their declared version.
+    pub(super) fn upgrade_nodes(&mut self, cluster: &ObjectChange<'_>) {
+        if self.plan.is_part_of_restore {
+            return;
+        }
+        let Some(configured) = cluster.after else { return };
+        let Some(rollout) = self.cluster_of(cluster) else { return };
+        let mut nodes = self.running_nodes(cluster, configured);
+        if !nodes.iter().any(|node| node.needs_upgrade() && node.job.is_some()) {
+            return;
+        }
+        if let Some(why) = missing_node(configured, &nodes).or_else(|| self.other_work(cluster)) {
+            return self.result.warnings.push(postponed(&why));
+        }
+        let advice = advice(&nodes);
+        nodes.retain(Node::needs_upgrade);
+        // Each turn waits until its node works, so the later ones can count on it.
+        let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
+        let rollout = &Rollout { repaired, ..rollout_of(rollout.cluster.clone(), self.plan) };
+        nodes.sort_by_key(|node| node.rank(rollout));
+
+        // The cluster has no job if it has nothing to capture. The first node precedes all others.
+        let jobs = cluster.apply.map(|(job, _)| job).into_iter();
+        let jobs: Vec<Job> = jobs.chain(nodes.iter().filter_map(|node| node.job)).collect();
+        let Some(&first_job) = jobs.first() else { return };
+        self.turns.extend(jobs.into_iter().map(|job| (Rank::Upgrade, MachineTurn::of(job))));
+
+        let is_unstaged =
+            |node: &&Node<'_>| node.has_old_components() || !node.machine.is_control_plane;
+        let mut before: Vec<Step> =
+            nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
+        before.extend(self.upgrade_components(rollout, &nodes, first_job));
+        for node in &nodes {
+            self.request_survey(rollout, node.machine);
+            self.upgrade_kubelet(rollout, node);
+        }
+        // The last protection of a job is the outermost.
+        let protection = Protection { before, advice: Some(advice), ..Protection::default() };
+        self.result.protections.push((first_job, protection));
+    }
+
+    fn running_nodes(&self, cluster: &ObjectChange<'_>, configured: &Value) -> Vec<Node<'a>> {
+        let node = |object: &'a ObjectChange<'a>| {
+            let upgrade = NodeUpgrade::of(object.before?, object.after?, configured)?;
+            let (_, machine) = self.node_on(upgrade.host())?;
+            Some(Node {
+                addr: object.addr,
+                job: object.apply.map(|(job, _)| job),
+                machine,
+                upgrade,
+            })
+        };
+        let module =
+            self.plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
+        module.filter(|object| kind(object) == "kubeadm_node").filter_map(node).collect()
+    }
+
+    /// Says what else the plan does that comes first. It may be the repair that the upgrade needs,
+    /// and its steps are made for the versions that the nodes have now.
+    fn other_work(&self, cluster: &ObjectChange<'_>) -> Option<String> {
+        let comes_first = |object: &&ObjectChange<'_>| {
+            if object.apply.is_some_and(|(_, planned)| !planned.member_changes.is_empty()) {
+                return true;
+            }
+            let is_of_cluster =
+                object.addr.module == cluster.addr.module && kind(object).starts_with("kubeadm_");
+            is_of_cluster && changes_hosts(object)
+        };
+        let first = self.plan.objects.iter().find(comes_first)?;
+        Some(format!("the change of {} comes first", first.addr))
+    }
+
+    /// Returns the steps that upgrade the components and the add-ons.
+    fn upgrade_components(&mut self, rollout: &Rollout, nodes: &[Node<'_>], job: Job) -> Vec<Step> {
+        let mut selected: Vec<&Node<'_>> =
+            nodes.iter().filter(|node| node.has_old_components()).collect();
+        // Before 1.32, kubeadm has no phase for the add-ons alone.
+        if selected.is_empty() {
+            selected.extend(nodes.iter().find(|node| node.sees_old_addons()));
+        }
+        let Some(last) = selected.last() else { return Vec::new() };
+        let mut steps = Vec::new();
+        // A restore or a lost node may have undone what an earlier run did to the ConfigMaps.
+        let mut command = KubeadmUpgrade::Apply;
+        for node in &selected {
+            let versions = &node.upgrade.versions;
+            let Some(from) = &versions.components else { continue };
+            let programs = Component::ALL.map(Component::name);
+            let turn = node.turn(rollout, &programs, from, versions.is_unfinished);
+            steps.extend(node.upgrade.components(from, command, &turn));
+            command = KubeadmUpgrade::Node;
+            self.result.disruptions.push((job, turn.disruption));
+            self.result.warnings.extend(node.upgrade.warnings());
+        }
+        steps.extend(last.upgrade.until_addons_are_upgraded());
+        self.result.warnings.push(renewal_warning());
+        steps
+    }
+
+    fn upgrade_kubelet(&mut self, rollout: &Rollout, node: &Node<'_>) {
+        let versions = &node.upgrade.versions;
+        let Some(job) = node.job else { return };
+        let Some(from) = &versions.kubelet else { return };
+        if !is_behind(Some(from), &node.upgrade.to) {
+            return;
+        }
+        let turn = node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished);
+        let protection =
+            Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, &turn) };
+        self.result.protections.push((job, protection));
+        self.result.disruptions.push((job, turn.disruption));
+    }
+}
+
+/// Names a control plane node that cannot take part. It would come back with an API server that is
+/// older than the kubelets, and the cluster has one API server less to spare.
+fn missing_node(cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
+    let takes_part = |name: &str| {
+        let node = nodes.iter().find(|node| node.machine.name == name);
+        node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
+    };
+    let missing = cluster::node_hosts(cluster).into_iter().find(|node| !takes_part(&node.name))?;
+    Some(format!("{} has yet to join, or is stopped, unreachable or excluded", missing.name))
+}
+
+fn changes_hosts(object: &ObjectChange<'_>) -> bool {
+    let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
+    object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
+}
+
+fn postponed(why: &str) -> Diagnostic {
+    let detail = format!("This plan upgrades no node, because {why}.");
+    let help = help!(
+        "Once that is settled, run `{}` again to go on with the upgrade.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
+    Diagnostic::warning("Kubernetes upgrade is postponed", detail).help(help)
+}
+
+fn renewal_warning() -> Diagnostic {
+    let detail = "kubeadm renews the certificates of each control plane node that it upgrades. \
+                  Your copies of the kubeconfig keep their old certificate.";
+    let save = Quorate::KubernetesKubeconfig.with("FILE");
+    Diagnostic::warning("Upgrade renews kubeadm's certificates", detail)
+        .help(help!("Save a new one afterward with `{}`.", save))
+}
+
+fn way_forward() -> Help {
+    help!(
+        "The upgrade has stopped. Repair the cause, correct the settings or replace the machine, \
+         and run `{}` again. It repeats no finished node.",
+        Quorate::Apply.scope(Scope::SameRun)
+    )
+}
+
+/// Says how to go on after a failure before the kubelets' turns.
+fn advice(nodes: &[Node<'_>]) -> Help {
+    let mut control_planes = nodes.iter().filter(|node| node.machine.is_control_plane);
+    if !control_planes.all(Node::has_old_components) {
+        return way_forward();
+    }
+    let Some(old) = nodes.iter().find_map(|node| node.upgrade.versions.components.as_ref()) else {
+        return way_forward();
+    };
+    way_forward()
+        + format!(
+            " Until a node has finished, you can also set `kubernetes_version` back to {old:?}."
+        )
+}

@@ -1,0 +1,198 @@
+//! How far the upgrade of a node has come, as its own host records it.
+//!
+//! A new manifest or binary does not show that the later steps have run. So a file has the old
+//! version from before the first step until after the last, and the node counts as having that
+//! version. The state could not say this: another operator or a CI job may resume without it.
+
+use quorate_engine::world::{Content, Host, Op, Query, Reply, Step, WorldError};
+use quorate_transport::services::Caller;
+use serde::{Deserialize, Serialize};
+
+use super::reported_version;
+use crate::attrs::typed::record;
+use crate::host::files;
+use crate::kubeadm::component::Component;
+use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG, STOPPED, UPGRADE_DIR};
+use crate::kubeadm::node_config::waits;
+use crate::kubeadm::{binaries, certificates, programs};
+
+/// kubeadm moves settings from the first of these files to the second, and never back.
+const KUBELET_FLAGS: [&str; 2] =
+    ["/var/lib/kubelet/kubeadm-flags.env", "/var/lib/kubelet/instance-config.yaml"];
+/// Restores files from below `$1`, if one of them is empty or has gone.
+const REPAIR: &str = "backup=$1; shift; damaged=; \
+    for file; do if [ -e \"$file\" ] || [ -e \"$backup$file\" ]; \
+    then [ -s \"$file\" ] || damaged=1; fi; done; \
+    [ -z \"$damaged\" ] || for file; do if [ -e \"$backup$file\" ]; \
+    then cp -p \"$backup$file\" \"$file\"; else rm -f \"$file\"; fi || exit; done";
+
+record! {
+    /// What a refresh has found out about an upgrade. See [`super::NodeVersions`].
+    pub(in crate::kubeadm::node_config) struct Progress {
+        config_map: Option<String>,
+        addons: Option<String>,
+        is_unfinished: bool,
+        is_kubelet_unfinished: bool,
+    }
+}
+
+impl Progress {
+    /// Nothing points to an upgrade.
+    pub const NONE: Progress = Progress {
+        config_map: None,
+        addons: None,
+        is_unfinished: false,
+        is_kubelet_unfinished: false,
+    };
+}
+
+/// What a host has that only an upgrade needs.
+#[derive(Default, Serialize, Deserialize)]
+pub(in crate::kubeadm::node_config) struct UpgradeReading {
+    /// The old version of half-upgraded components.
+    pub components_from: Option<String>,
+    /// The old version of a half-upgraded kubelet.
+    pub kubelet_from: Option<String>,
+    pub installed_kubelet: Option<String>,
+    pub addons: Option<String>,
+}
+
+impl UpgradeReading {
+    /// Reads all but the add-ons.
+    pub async fn read(caller: &Caller) -> Result<UpgradeReading, WorldError> {
+        let paths = [Stage::Components, Stage::Kubelet].map(Stage::record);
+        let (records, kubelet, is_stopped) = tokio::try_join!(
+            programs::texts(caller, &paths),
+            programs::ask(caller, vec![Query::KubeletVersion]),
+            caller.exists(STOPPED),
+        )?;
+        let mut reading = UpgradeReading::default();
+        if let [components, kubelet] = &records[..] {
+            reading.components_from = reported_version(components);
+            reading.kubelet_from = reported_version(kubelet);
+        }
+        // Resuming would bring back the manifest that a restore has moved aside.
+        if is_stopped {
+            reading.components_from = None;
+        }
+        if let [Reply::Value(version)] = &kubelet[..] {
+            reading.installed_kubelet = version.as_str().and_then(reported_version);
+        }
+        Ok(reading)
+    }
+}
+
+/// The two parts of a node's upgrade.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::kubeadm::node_config) enum Stage {
+    Components,
+    Kubelet,
+}
+
+impl Stage {
+    fn record(self) -> String {
+        match self {
+            Stage::Components => format!("{UPGRADE_DIR}/components"),
+            Stage::Kubelet => format!("{UPGRADE_DIR}/kubelet"),
+        }
+    }
+
+    fn backup_of(self, path: &str) -> String {
+        format!("{}-backup{path}", self.record())
+    }
+
+    /// Restores a file from its backup. A file that has none did not exist, and is removed.
+    pub fn put_back(self, host: &Host, path: &str) -> [Step; 2] {
+        let restore = Op::KeepCopy { path: self.backup_of(path), copy: path.to_owned() };
+        [files::remove(host, path), Step::on(host, restore)]
+    }
+
+    fn remove_backups(self, host: &Host) -> Step {
+        node::command(host, &["rm", "-rf", &self.backup_of("")])
+    }
+
+    /// Returns the files that kubeadm rewrites, in groups whose files must match each other.
+    fn rewritten(self) -> Vec<Vec<String>> {
+        let of_kubelet = [KUBELET_CONF, KUBELET_CONFIG].into_iter().chain(KUBELET_FLAGS);
+        let mut groups: Vec<Vec<String>> = vec![of_kubelet.map(str::to_owned).collect()];
+        if self == Stage::Components {
+            groups.push(certificates::renewed_paths().into_iter().collect());
+            groups.extend(Component::ALL.map(|component| vec![component.manifest()]));
+        }
+        groups
+    }
+
+    /// Backs up what may change, and then records the version that the node has.
+    pub fn begin(self, host: &Host, from: &str) -> Vec<Step> {
+        // The backups include private keys.
+        let mut steps = vec![self.remove_backups(host), files::private_dir(host, UPGRADE_DIR)];
+        let mut paths = self.rewritten().concat();
+        if self == Stage::Kubelet {
+            paths.extend(binaries::kubelet_files());
+        }
+        for path in paths {
+            steps.push(Step::on(host, Op::KeepCopy { copy: self.backup_of(&path), path }));
+        }
+        steps.push(node::write(host, &self.record(), Content::Plain(from.as_bytes().into())));
+        steps
+    }
+
+    /// Clears up after an interrupted kubeadm. It outlives the run that started it. It also syncs
+    /// nothing, and moves a manifest away before it places the next, so a power cut can leave files
+    /// empty or missing that it needs itself.
+    pub fn resume(self, host: &Host) -> Vec<Step> {
+        let mut steps = vec![waits::until_kubeadm_has_exited(host)];
+        let backups = self.backup_of("");
+        for group in self.rewritten() {
+            let mut words = vec!["sh", "-c", REPAIR, "repair", &backups];
+            words.extend(group.iter().map(String::as_str));
+            steps.push(node::command(host, &words));
+        }
+        steps
+    }
+
+    /// Records that the node is not half upgraded. The record goes first, because it vouches for
+    /// the backups.
+    pub fn end(self, host: &Host) -> [Step; 2] {
+        let cleanup = match self {
+            Stage::Components => self.remove_backups(host),
+            Stage::Kubelet => node::remove_upgrade_dir(host),
+        };
+        [files::remove(host, &self.record()), cleanup]
+    }
+}
+
+/// Returns the steps after which the old kubeadm can regenerate a half-upgraded node.
+pub(in crate::kubeadm::node_config) fn abandon(host: &Host) -> Vec<Step> {
+    let mut steps = Stage::Components.resume(host);
+    steps.extend(KUBELET_FLAGS.into_iter().flat_map(|path| Stage::Components.put_back(host, path)));
+    steps
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+    fn one_damaged_file_restores_its_whole_group() {
+        for (key, expected) in [(Some("new"), "new"), (Some(""), "old"), (None, "old")] {
+            let dir = tempfile::tempdir().unwrap();
+            let path = |name| dir.path().join(name);
+            for (name, text) in [("old-crt", "old"), ("old-key", "old"), ("crt", "new")] {
+                fs::write(path(name), text).unwrap();
+            }
+            if let Some(text) = key {
+                fs::write(path("key"), text).unwrap();
+            }
+            let arguments = ["-c", REPAIR, "repair", "old-", "crt", "key", "never-there"];
+            let status = Command::new("sh").args(arguments).current_dir(&dir).status();
+            assert!(status.unwrap().success());
+            let texts = ["crt", "key"].map(|name| fs::read_to_string(path(name)).unwrap());
+            assert_eq!(texts, [expected; 2]);
+        }
+    }
+}
