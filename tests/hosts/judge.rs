@@ -28,6 +28,15 @@ pub fn assert_new_pod_works() {
     run(&["check"]);
 }
 
+/// Asserts that the nodes and the replicas become ready, that no node is cordoned, and that a new
+/// pod works.
+pub fn assert_healthy() {
+    assert_new_pod_works();
+    let cordoned = kubectl("get nodes --field-selector=spec.unschedulable=true -o name");
+    assert_eq!(cordoned, "", "nodes are still cordoned");
+    settle();
+}
+
 /// Asserts that the cluster keeps serving during a procedure, and that a new pod works after it.
 pub fn keeps_serving<T>(procedure: impl FnOnce() -> T) -> T {
     let watch = Watch::begin();

@@ -60,13 +60,9 @@ impl ServingCluster {
         judge::try_kubectl(words)
     }
 
-    /// Asserts that the nodes and the replicas become ready, that no node is cordoned, and that a
-    /// new pod works.
+    /// See [`judge::assert_healthy`].
     pub fn assert_healthy(&self) {
-        judge::assert_new_pod_works();
-        let cordoned = self.kubectl("get nodes --field-selector=spec.unschedulable=true -o name");
-        assert_eq!(cordoned, "", "nodes are still cordoned");
-        judge::settle();
+        judge::assert_healthy();
     }
 }
 

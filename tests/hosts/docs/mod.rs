@@ -26,4 +26,5 @@ mod readme_kubernetes;
 mod reconfigured_kubernetes;
 mod recovery;
 mod screens;
+mod shared_cluster;
 mod terminal;

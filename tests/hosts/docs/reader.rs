@@ -59,6 +59,12 @@ impl Reader {
         Reader { terminal, hosts, addresses, unfinished: BTreeMap::new() }
     }
 
+    /// Uses the hosts that the lab already has, which have neither etcd nor a kubelet at first.
+    pub fn attach(terminal: Terminal, addresses: &[&'static str]) -> Reader {
+        let addresses = addresses.to_vec();
+        Reader { terminal, hosts: Hosts::Bare, addresses, unfinished: BTreeMap::new() }
+    }
+
     /// Creates the cluster of the quick start, writes a key, and continues in a fresh clone.
     pub fn after_quick_start(hosts: Hosts, addresses: &[&'static str]) -> Reader {
         let mut reader = Reader::new(hosts, addresses);

@@ -1,35 +1,151 @@
-//! The README's example. The module's name keeps `tests/run-lab` from running it beside another
-//! Kubernetes cluster.
+//! The README's example, from fresh machines to its rebuild. The rows build on each other.
+//!
+//! The module's name keeps `tests/run-lab` from running it beside another Kubernetes cluster.
+
+use std::fs;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use regex::Regex;
+
+use super::reader::assert_contains;
+use super::shared_cluster::{Layout, SharedCluster};
+use super::{encrypted_kubernetes, layout_kubernetes};
+use crate::kubernetes::{until, wait_for_api_server};
+use crate::{judge, lab};
+
+/// The content of a Secret. That of the judge's Secret is also in the spec of its Jobs.
+const PASSWORD: &str = "only-in-the-canary";
+
+const ORIGINAL: [&str; 3] = ["cp0", "cp1", "cp2"];
+/// The machines after the replacement, and their hosts.
+const REPLACED: [&str; 3] = ["cp1", "cp2", "cp3"];
+const HOSTS: [&str; 3] = ["h2", "h3", "h5"];
+
+fn is_created(cluster: &mut SharedCluster) {
+    cluster.reader.assert_converged(&ORIGINAL);
+    cluster.reader.run("quorate status -detailed-exitcode");
+    let subnets = judge::kubectl("get nodes -o jsonpath={..podCIDR}");
+    assert_eq!(subnets.matches("10.244.").count(), 3, "{subnets}");
+    judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
+}
+
+fn survives_a_power_cut(cluster: &mut SharedCluster) {
+    judge::keeps_serving(|| {
+        lab::lab(&["powercut", "h1"]);
+        judge::kubectl("wait node/cp0 --for=condition=Ready=Unknown --timeout=300s");
+        lab::lab(&["boot", "h1"]);
+        lab::lab(&["ready", "h1"]);
+        wait_for_api_server("h1");
+        judge::settle();
+    });
+    cluster.reader.assert_converged(&ORIGINAL);
+}
+
+fn replace_a_lost_machine(cluster: &mut SharedCluster) {
+    cluster.reinstall(&["h5"]);
+    judge::keeps_serving(|| {
+        lab::lab(&["powercut", "h1"]);
+        cluster.balance(&HOSTS);
+        cluster.reader.run(r#"sed -i 's/cp0 = "10.77.0.11"/cp3 = "10.77.0.15"/' main.hcl"#);
+        let apply = "quorate plan -out replacement.plan; quorate apply replacement.plan";
+        println!("{}", cluster.reader.run(apply));
+    });
+    assert_eq!(judge::kubectl("get nodes -o name"), "node/cp1\nnode/cp2\nnode/cp3\n");
+    assert_canary_is_readable(&HOSTS);
+    cluster.reader.assert_converged(&REPLACED);
+}
+
+fn back_up(cluster: &mut SharedCluster) {
+    cluster.reader.run("quorate snapshot save before-rotation.db");
+    assert_nothing_is_plaintext(cluster);
+}
+
+fn rebuild_with_one_machine_off(cluster: &mut SharedCluster) {
+    assert!(!encryption_file("h3").contains("key1"), "the backup's key is still installed");
+    cluster.reader.run("quorate snapshot save after-rotation.db");
+    lab::lab(&["off", "h2"]);
+    cluster.reinstall(&["h3", "h5"]);
+    let restore = "quorate restore -powered-off=cp1 before-rotation.db";
+    let output = cluster.reader.run_expecting(restore, 3);
+    println!("{output}");
+    assert_contains(&output, "Apply incomplete: hosts are unreachable");
+    assert_canary_is_readable(&["h3", "h5"]);
+
+    cluster.reinstall(&["h2"]);
+    println!("{}", cluster.reader.follow("disaster-recovery.md#if-a-new-host-does-not-boot"));
+    assert_canary_is_readable(&HOSTS);
+    cluster.reader.assert_converged(&REPLACED);
+}
+
+/// The restored Secrets need a key that is no longer declared.
+fn reboot(cluster: &mut SharedCluster) {
+    let boot_ids = || HOSTS.map(|host| lab::on(host, "cat /proc/sys/kernel/random/boot_id"));
+    let before = boot_ids();
+    println!("{}", judge::keeps_serving(|| cluster.reader.run("quorate reboot")));
+    assert!(boot_ids().iter().all(|id| !before.contains(id)));
+    for host in HOSTS {
+        assert_contains(&encryption_file(host), "key1");
+    }
+    assert_canary_is_readable(&HOSTS);
+    cluster.reader.assert_converged(&REPLACED);
+    assert_nothing_is_plaintext(cluster);
+}
+
+fn encryption_file(host: &str) -> String {
+    lab::on(host, "cat /etc/kubernetes/encryption/config.yaml")
+}
+
+fn assert_canary_is_readable(hosts: &[&str]) {
+    for host in hosts {
+        let server = format!("--server=https://10.77.0.1{}:6443", &host[1..]);
+        let request = format!("{server} get secret canary -o jsonpath={{.data.password}}");
+        until(&format!("the API server of {host} reads the Secret"), || {
+            judge::try_kubectl(&request) == Ok(BASE64_STANDARD.encode(PASSWORD))
+        });
+    }
+}
+
+/// Searches the snapshots, plans and states for the Secret, and for the keys that decrypt it.
+fn assert_nothing_is_plaintext(cluster: &SharedCluster) {
+    let file = encryption_file("h3");
+    let key = Regex::new("[A-Za-z0-9+/]{43}=").unwrap();
+    let mut secrets: Vec<&str> = key.find_iter(&file).map(|key| key.as_str()).collect();
+    assert!(!secrets.is_empty(), "the encryption file has no key");
+    let encoded = BASE64_STANDARD.encode(PASSWORD);
+    secrets.extend([PASSWORD, &encoded]);
+    let search = format!("grep -rlF -e {}", secrets.join(" -e "));
+
+    let snapshot = fs::read(cluster.workspace.work().join("before-rotation.db")).unwrap();
+    assert!(String::from_utf8_lossy(&snapshot).contains("/registry/secrets/default/canary"));
+    cluster.reader.run("quorate show -json replacement.plan > replacement.json");
+    cluster.reader.run_expecting(&format!("{search} ."), 1);
+    for host in HOSTS {
+        lab::on(host, "systemctl start etcd-snapshot.service");
+        let places = "/var/backups/etcd /var/lib/quorate-etcd /var/log/kubernetes";
+        assert_eq!(lab::on(host, &format!("{search} {places}; echo $?")), "1\n", "{host}");
+    }
+}
 
 mod slow {
-    use crate::docs::everyday::THREE;
-    use crate::docs::kubernetes::{install_kubectl, lab_inputs, wait_for_nodes};
-    use crate::docs::reader::{Hosts, Reader};
-    use crate::external_etcd::Balancer;
-    use crate::{judge, lab};
+    use super::*;
 
     #[test]
     #[ignore = "needs the lab"]
-    fn readme_example_creates_kubernetes() {
-        let addresses = ["10.0.0.6", "10.0.0.7", "10.0.0.8", "10.0.0.10", "10.0.0.11"];
-        let reader = Reader::new(Hosts::WithKubelet, &addresses);
-        ["h4", "h5"].into_iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
-        let _balancer = Balancer::before(&["h4", "h5"]);
-        let example = include_str!("../../../README.md").split("```").nth(3).unwrap();
-        // Hardened hosts refuse root.
-        let example = reader.substitute(&example["hcl".len()..]).replace("\"root\"", "\"ops\"");
-        reader.run("mkdir prod; cd prod");
-        std::fs::write(reader.terminal.dir().join("main.hcl"), example).unwrap();
-        reader.configure("etcd", &format!("etcd_mirror = {:?}", lab::mirror()));
-        reader.configure("kubernetes", lab_inputs());
-        install_kubectl(&reader);
-        reader.run(
-            "quorate init; quorate apply; quorate etcdctl put first written
-             quorate kubernetes kubeconfig ~/.kube/config",
+    fn readme_example_is_created_on_fresh_machines_and_survives_their_loss() {
+        SharedCluster::run_rows(
+            &Layout::readme(),
+            &[
+                ("creation", is_created),
+                ("hardening", layout_kubernetes::is_hardened),
+                ("taint", layout_kubernetes::taint_converges),
+                ("kubeadm reset", layout_kubernetes::member_survives_kubeadm_reset),
+                ("power cut", survives_a_power_cut),
+                ("replacement", replace_a_lost_machine),
+                ("backup", back_up),
+                ("key rotation", encrypted_kubernetes::rotate_key_with_kills),
+                ("rebuild", rebuild_with_one_machine_off),
+                ("reboot", reboot),
+            ],
         );
-        wait_for_nodes(&reader, 2);
-        judge::deploy("h4");
-        judge::assert_new_pod_works();
-        reader.assert_converged(&THREE);
     }
 }

@@ -21,7 +21,8 @@ trap '{ export -p; printf "cd %q\n" "$PWD"; } > ~/.session; pwd > ~/.pwd' EXIT
 
 /// A shell session. A new one has an empty home directory, and so an empty cache.
 pub struct Terminal {
-    home: tempfile::TempDir,
+    /// A temporary directory, or the path of one that outlives the test.
+    home: Box<dyn AsRef<Path> + Send + Sync>,
     /// True for a terminal of 100 columns that can move its cursor. Its output is the rows that
     /// remain on the screen.
     pub has_screen: bool,
@@ -30,8 +31,14 @@ pub struct Terminal {
 impl Terminal {
     /// Opens a session whose `ssh` reaches the lab's hosts.
     pub fn new() -> Terminal {
-        let terminal = Terminal { home: tempfile::tempdir().unwrap(), has_screen: false };
+        Terminal::at(tempfile::tempdir().unwrap())
+    }
+
+    /// Opens such a session in a home directory that may have been used before.
+    pub fn at(home: impl AsRef<Path> + Send + Sync + 'static) -> Terminal {
+        let terminal = Terminal { home: Box::new(home), has_screen: false };
         let home = terminal.home();
+        let _ = fs::remove_dir_all(home.join("bin"));
         fs::create_dir(home.join("bin")).unwrap();
         fs::write(home.join(".session"), "").unwrap();
         fs::write(home.join(".pwd"), home.display().to_string()).unwrap();
@@ -51,7 +58,7 @@ impl Terminal {
 
     /// Returns the home directory.
     pub fn home(&self) -> &Path {
-        self.home.path()
+        (*self.home).as_ref()
     }
 
     /// Returns the working directory.
@@ -67,7 +74,7 @@ impl Terminal {
             if self.has_screen { "stty cols 100 rows 50; TERM=xterm\n" } else { "TERM=dumb\n" };
         fs::write(home.join(".script"), format!("{PROLOGUE}{screen}{script}")).unwrap();
         let mut command = lab::operator("script");
-        command.args(["-qec", "timeout --foreground 900 bash .script", "/dev/null"]);
+        command.args(["-qec", "timeout --foreground 1800 bash .script", "/dev/null"]);
         command.env_clear().env("PATH", format!("{}/bin:{}", home.display(), lab::env("PATH")));
         command
             .env("PAGER", "cat")
@@ -79,7 +86,10 @@ impl Terminal {
         let (mut keyboard, mut screen) =
             (child.stdin.take().unwrap(), child.stdout.take().unwrap());
         let (mut output, mut answered, mut chunk) = (Vec::new(), 0, [0; 4096]);
+        // Shows the progress of a long command to `tail -f`.
+        let mut log = fs::File::create(home.join(".output")).unwrap();
         while let count @ 1.. = screen.read(&mut chunk).unwrap() {
+            log.write_all(&chunk[..count]).unwrap();
             output.extend(&chunk[..count]);
             let question = strip_str(&String::from_utf8_lossy(&output[answered..])).to_string();
             if question.ends_with(PROMPT) {

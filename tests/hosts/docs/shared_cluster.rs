@@ -1,0 +1,179 @@
+//! The README's cluster with the judge's workload, which the rows of a test share.
+//!
+//! h1 to h3 start as fresh machines, and become both members and nodes. h4 is the optional worker,
+//! and h5 a spare machine that is off.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::Instant;
+
+use super::kubernetes::install_kubectl;
+use super::reader::{Reader, assert_contains, script};
+use super::terminal::Terminal;
+use crate::workspace::Workspace;
+use crate::{judge, lab};
+
+/// The documented addresses of h1 to h5.
+const ADDRESSES: [&str; 5] = ["10.0.0.6", "10.0.0.7", "10.0.0.8", "10.0.0.20", "10.0.0.9"];
+
+/// A name, and a function that gets a healthy cluster and must leave it healthy.
+pub type Row = (&'static str, fn(&mut SharedCluster));
+
+/// How a cluster differs from the README's.
+pub struct Layout {
+    /// The Kubernetes version. The mirror and the registry also have the lab's own.
+    pub version: String,
+    /// Whether h4 is `worker0`.
+    pub has_worker: bool,
+}
+
+impl Layout {
+    /// Returns three machines with the lab's Kubernetes version.
+    pub fn readme() -> Layout {
+        Layout { version: lab::env("LAB_KUBERNETES"), has_worker: false }
+    }
+}
+
+/// The cluster. It belongs to the lab, with its state and its load balancer, and outlives the test.
+pub struct SharedCluster {
+    /// A user in the configuration's directory, who has kubectl.
+    pub reader: Reader,
+    /// The same directory, for commands that a test interrupts.
+    pub workspace: Workspace,
+}
+
+impl SharedCluster {
+    /// Creates the cluster, resumes its creation, or attaches to the one that the lab already has.
+    pub fn start(layout: &Layout) -> SharedCluster {
+        let count = if layout.has_worker { "4" } else { "3" };
+        let existing = fs::read_to_string(directory().join("layout")).unwrap_or_default();
+        if existing.trim() != format!("{count} {}", layout.version) {
+            script("machines", &["up", count, &layout.version]);
+        }
+        let reader = Reader::attach(Terminal::at(directory().join("home")), &ADDRESSES);
+        install_kubectl(&reader);
+        reader.run("cd ../work; export QUORATE_TIMEOUT_SCALE=3");
+        let mut workspace = Workspace::at(directory());
+        workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
+        let cluster = SharedCluster { reader, workspace };
+        once("initialized", || cluster.init(layout));
+        once("applied", || cluster.first_apply());
+        once("deployed", || cluster.deploy());
+        cluster
+    }
+
+    /// Runs the selected rows, by default all, and checks the cluster after each.
+    pub fn run_rows(layout: &Layout, rows: &[Row]) {
+        for (name, row) in rows.iter().filter(|(name, _)| lab::is_wanted(name, true)) {
+            let mut cluster = SharedCluster::start(layout);
+            let started = Instant::now();
+            row(&mut cluster);
+            cluster.assert_healthy();
+            println!("{:6.2} s  row passed: {name}", started.elapsed().as_secs_f64());
+        }
+    }
+
+    /// Replaces these hosts with fresh machines, which are on.
+    pub fn reinstall(&self, hosts: &[&str]) {
+        script("machines", &[&["reinstall"], hosts].concat());
+    }
+
+    /// Restarts the load balancer with these backends.
+    pub fn balance(&self, hosts: &[&str]) {
+        script("machines", &[&["balance"], hosts].concat());
+    }
+
+    /// Returns the load balancer's backends, which are the members and the control plane nodes.
+    pub fn hosts(&self) -> Vec<String> {
+        let backends = fs::read_to_string(directory().join("backends")).unwrap();
+        backends.split_whitespace().map(str::to_owned).collect()
+    }
+
+    /// Makes the registry lack one image, such as `kube-scheduler:v1.34.3`.
+    pub fn withhold_image(&self, image: &str) {
+        fs::write(Path::new(&lab::env("LAB_DIR")).join("registry/withheld"), image).unwrap();
+    }
+
+    /// Undoes [`SharedCluster::withhold_image`].
+    pub fn serve_all_images(&self) {
+        self.withhold_image("");
+    }
+
+    /// See [`judge::assert_healthy`].
+    pub fn assert_healthy(&self) {
+        judge::assert_healthy();
+    }
+
+    fn init(&self, layout: &Layout) {
+        let command = readme_init();
+        let worker = if layout.has_worker { "-worker worker0=root@10.0.0.20" } else { "" };
+        self.reader.run(&self.reader.substitute(&format!(
+            "{} {worker} -kubernetes-version={} -kubernetes-mirror={}",
+            command.trim(),
+            layout.version,
+            directory().join("mirror").display()
+        )));
+        if lab::has_new_kubernetes() {
+            self.reader.configure(
+                "kubernetes",
+                r#"ignore_preflight_errors = ["SystemVerification"]
+                   kubelet_configuration = merge(local.kubelet, { failCgroupV1 = false })"#,
+            );
+        }
+        if std::env::var_os("LAB_BUSY").is_some() {
+            self.tolerate_busy_machine();
+        }
+    }
+
+    /// With the default deadlines, the leaders of etcd and Kubernetes change on an overloaded
+    /// machine. Open watches would also delay each restart of an API server by 30 seconds.
+    fn tolerate_busy_machine(&self) {
+        const LEASES: &str = "leader-elect-lease-duration = \"60s\", \
+            leader-elect-renew-deadline = \"50s\", leader-elect-retry-period = \"5s\"";
+        const WATCHES: &str = "shutdown-watch-termination-grace-period = \"1s\"";
+        let heartbeats = "extra_args = { heartbeat-interval = 250, election-timeout = 2500 }";
+        self.reader.configure("etcd", heartbeats);
+        let path = self.workspace.work().join("hardening.hcl");
+        let text = fs::read_to_string(&path).unwrap();
+        let text = text.replace("{ profiling", &format!("{{ {LEASES}, profiling"));
+        let text = text.replace("audit-log-maxage", &format!("{WATCHES}\naudit-log-maxage"));
+        fs::write(path, text).unwrap();
+    }
+
+    fn first_apply(&self) {
+        let output = self.reader.run("quorate apply");
+        println!("{output}");
+        let (_, last_lines) = output.rsplit_once("Apply complete").unwrap();
+        assert_contains(last_lines, "3 of 3 API servers ready");
+        assert_contains(last_lines, "quorate kubernetes kubeconfig");
+        assert_contains(last_lines, "kubectl apply");
+    }
+
+    fn deploy(&self) {
+        self.reader.run(
+            "rm -f ~/.kube/config; quorate kubernetes kubeconfig ~/.kube/config
+             quorate etcdctl put first written",
+        );
+        script("machines", &["deploy", "h1"]);
+        judge::assert_new_pod_works();
+    }
+}
+
+/// Returns the README's first command.
+fn readme_init() -> &'static str {
+    let mut blocks = include_str!("../../../README.md").split("```");
+    blocks.find_map(|block| block.strip_prefix("sh\n")).unwrap()
+}
+
+fn directory() -> PathBuf {
+    Path::new(&lab::env("LAB_DIR")).join("machines")
+}
+
+/// Runs a stage of the creation, unless it has succeeded in this lab.
+fn once(name: &str, stage: impl FnOnce()) {
+    let marker = directory().join(name);
+    if !marker.exists() {
+        stage();
+        fs::write(marker, "").unwrap();
+    }
+}
