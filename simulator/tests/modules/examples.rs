@@ -39,9 +39,10 @@ fn in_dirs(hcl: &str, hosts: &Path) -> String {
 #[tokio::test]
 async fn every_example_is_planned() {
     // `gitops` is a repository of several configurations and has its own test. `three-machines`
-    // is applied by `machines::shared`.
-    for name in
-        all("examples").iter().filter(|name| !["gitops", "three-machines"].contains(&name.as_str()))
+    // and `virtual-ip` are applied by `machines::shared`.
+    for name in all("examples")
+        .iter()
+        .filter(|name| !["gitops", "three-machines", "virtual-ip"].contains(&name.as_str()))
     {
         let bench = Bench::new();
         let hcl = file(&format!("examples/{name}/main.hcl"));

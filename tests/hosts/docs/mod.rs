@@ -28,3 +28,4 @@ mod recovery;
 mod screens;
 mod shared_cluster;
 mod terminal;
+mod virtual_ip_kubernetes;

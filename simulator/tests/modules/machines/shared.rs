@@ -241,3 +241,20 @@ async fn overlapping_subnet_is_refused_until_it_is_permanent() {
     let planned = cluster.bench.plan(&config(&REPLACED)).await;
     assert!(text(&planned.diagnostics).contains("which cp3 has"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn virtual_ip_and_runtime_precede_kubeadm() {
+    const KEEPALIVED: &str = "keepalived.service";
+    let cluster = Cluster::empty();
+    let host = cluster.host("cp0");
+    let hcl = config(&["cp0"]) + &file("examples/virtual-ip/keepalived.hcl");
+    crate::nodes::set_fact(&host, "has_container_runtime", false.into());
+    host.world().units.insert(KEEPALIVED.to_owned(), None);
+    assert_fails(cluster.apply(&hcl).await, &[KEEPALIVED]);
+    assert!(host.world().packages.contains_key("containerd"));
+    assert!(host.world().text(CA_KEY).is_none());
+
+    host.unit(KEEPALIVED, "inactive", "enabled", &[]);
+    cluster.apply(&hcl).await.unwrap();
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+}
