@@ -22,6 +22,8 @@ pub struct Releases {
     pub kubernetes: BTreeMap<u32, BTreeMap<u32, String>>,
     /// The image tag for a later Kubernetes, whose default is unknown.
     pub later_kubernetes: String,
+    /// The last day of support as `YYYY-MM-DD`, by Kubernetes minor version.
+    pub kubernetes_support: BTreeMap<u32, String>,
     /// The oldest external etcd that kubeadm accepts, by minor version and first patch.
     pub external_etcd: BTreeMap<u32, BTreeMap<u32, String>>,
 }

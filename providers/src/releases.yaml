@@ -68,3 +68,16 @@ external_etcd:
   29: {0: 3.4.13}
   31: {0: 3.5.11}
   34: {3: 3.5.24}
+
+# The last day on which a minor version of Kubernetes is scheduled to get fixes.
+# https://kubernetes.io/releases/patch-releases/
+kubernetes_support:
+  29: "2025-02-28"
+  30: "2025-06-28"
+  31: "2025-10-28"
+  32: "2026-02-28"
+  33: "2026-06-28"
+  34: "2026-10-27"
+  35: "2027-02-28"
+  36: "2027-06-28"
+  37: "2027-10-28"

@@ -37,7 +37,10 @@ pub fn changes(
 ) -> Vec<Change> {
     let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
-    let mut changes = settings(own.filter(|comparison| comparison.old().is_some()));
+    let upgrade = upgrade(order);
+    let existing = own.filter(|comparison| comparison.old().is_some());
+    let mut changes = settings(existing, upgrade.is_some());
+    changes.extend(upgrade);
     changes.extend(notes(objects));
     changes.extend(membership(objects));
     changes.extend(etcd_certificates(objects));
@@ -56,8 +59,32 @@ pub fn changes(
     changes.into_iter().map(|(kind, description)| Change { kind, description }).collect()
 }
 
+/// Describes an upgrade from the turns of the nodes, because one that resumes changes no setting.
+fn upgrade(order: &[Disruption]) -> Option<Described> {
+    let mut previous = BTreeSet::new();
+    let mut target = None;
+    for turn in order {
+        if let MachineAction::Upgrade { from, to, .. } = &turn.action {
+            target = Some(to);
+            if from != to {
+                previous.insert(from);
+            }
+        }
+    }
+    let target = target?;
+    let line = if previous.is_empty() {
+        format!("Finish the upgrade of Kubernetes to {target}")
+    } else {
+        format!("Upgrade Kubernetes from {} to {target}", some_of(previous))
+    };
+    Some((ChangeKind::Upgrade, line))
+}
+
 /// Describes the changed settings. The values of each appear once: here, or under `Access`.
-fn settings<'c>(comparisons: impl Iterator<Item = &'c Comparison<'c>>) -> Vec<Described> {
+fn settings<'c>(
+    comparisons: impl Iterator<Item = &'c Comparison<'c>>,
+    is_upgrade: bool,
+) -> Vec<Described> {
     let mut lines = BTreeSet::new();
     let mut under_access = BTreeSet::new();
     for comparison in comparisons {
@@ -66,6 +93,9 @@ fn settings<'c>(comparisons: impl Iterator<Item = &'c Comparison<'c>>) -> Vec<De
             continue;
         }
         for setting in &comparison.settings {
+            if is_upgrade && setting.attribute == "kubernetes_version" {
+                continue;
+            }
             if is_routine(comparison, setting) {
                 lines.insert((ChangeKind::Reconfigure, format!("Change {setting}")));
             } else {

@@ -1,5 +1,6 @@
 //! The Kubernetes nodes in `quorate status` and `quorate cert list`.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
@@ -9,7 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
 use super::status::{aligned, days_left, time_left};
-use crate::wording::text::{clean, rfc3339};
+use crate::wording::text::{clean, rfc3339, some_of};
 
 /// The most nodes in the table of `status`, which has to fit a screen.
 const MAX_ROWS: usize = 8;
@@ -26,7 +27,7 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
             if node.is_control_plane { "control plane" } else { "worker" }.to_owned(),
             status(cluster, node).to_owned(),
             api_server(node).unwrap_or_default().to_owned(),
-            version(cluster, node).unwrap_or_default().to_owned(),
+            versions(cluster, node),
             expiry.unwrap_or_else(|| "unknown".to_owned()),
         ]
     };
@@ -37,8 +38,28 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
     write_table(page, cluster, titles, &rows)?;
     match cluster.nodes.len().max(cluster.objects().len()) - rows.len() {
         0 => Ok(()),
-        more => page.line(format!("  and {more} more")),
+        more => {
+            page.line(format!("  and {more} more"))?;
+            write_mixed_kubelets(page, cluster)
+        }
     }
+}
+
+/// Shows how far an upgrade has got among the nodes that do not fit the table.
+fn write_mixed_kubelets(page: &mut Page<'_>, cluster: &Kubernetes) -> io::Result<()> {
+    let mut by_version: BTreeMap<&String, BTreeSet<&String>> = BTreeMap::new();
+    for object in cluster.objects() {
+        if let Some(version) = &object.version {
+            by_version.entry(version).or_default().insert(&object.name);
+        }
+    }
+    if by_version.len() < 2 {
+        return Ok(());
+    }
+    for (version, names) in by_version {
+        page.line(clean(&format!("  kubelet {version}: {}", some_of(names))))?;
+    }
+    Ok(())
 }
 
 /// Describes whether a node can run pods.
@@ -57,7 +78,22 @@ fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
 
 /// Returns the version of a node's API server, or else that of its kubelet.
 fn version<'c>(cluster: &'c Kubernetes, node: &'c Node) -> Option<&'c str> {
-    node.version().or_else(|| cluster.object_of(node)?.version.as_deref())
+    node.version().or_else(|| kubelet_version(cluster, node))
+}
+
+/// The API keeps the version of a node that is off.
+fn kubelet_version<'c>(cluster: &'c Kubernetes, node: &Node) -> Option<&'c str> {
+    cluster.object_of(node)?.version.as_deref()
+}
+
+/// `1.34.3`, or during an upgrade `1.34.3 (kubelet 1.33.4)`.
+fn versions(cluster: &Kubernetes, node: &Node) -> String {
+    match (node.version(), kubelet_version(cluster, node)) {
+        (Some(api_server), Some(kubelet)) if api_server != kubelet => {
+            format!("{api_server} (kubelet {kubelet})")
+        }
+        _ => version(cluster, node).unwrap_or_default().to_owned(),
+    }
 }
 
 /// Writes one table row per certificate or kubeconfig.
@@ -133,6 +169,7 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
             "api_server": api_server(node),
             "status": status(cluster, node),
             "version": version(cluster, node),
+            "kubelet_version": kubelet_version(cluster, node),
             "error": node.report.as_ref().err(),
             "certificates": node.certificates().iter().map(certificate).collect::<Vec<_>>(),
         })
@@ -146,9 +183,33 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
 mod tests {
     use quorate_engine::world::Host;
     use quorate_providers::kubeadm::health::nodes::NodeObject;
+    use quorate_providers::kubeadm::status::NodeReport;
 
     use super::super::page::ViewOptions;
     use super::*;
+
+    #[test]
+    fn half_upgraded_cluster_shows_the_version_of_every_node() {
+        let object = |(name, version): (&str, &str)| {
+            let status = json!({ "nodeInfo": { "kubeletVersion": version } });
+            NodeObject::of(&json!({ "metadata": { "name": name }, "status": status }))
+        };
+        let mut cluster = Kubernetes::empty(None);
+        cluster.objects = Some(Ok([("cp0", "v1.33.4"), ("w0", "v1.32.1")].map(object).into()));
+        let report = Ok(NodeReport {
+            version: Some("1.34.3".to_owned()),
+            api_server: None,
+            certificates: Vec::new(),
+            health: Default::default(),
+        });
+        let host = Host { name: "cp0".into(), connection: "{}".into() };
+        cluster.nodes.push(Node { name: "cp0".to_owned(), host, is_control_plane: true, report });
+        let mut out = Vec::new();
+        write_nodes(&mut Page::new(&mut out, ViewOptions::new(false, 100)), &cluster, 0).unwrap();
+        let table = String::from_utf8(out).unwrap();
+        assert!(table.contains("1.34.3 (kubelet 1.33.4)"), "{table}");
+        assert!(table.contains("kubelet 1.32.1: w0"), "{table}");
+    }
 
     #[test]
     fn table_of_500_nodes_is_short_and_has_the_one_that_is_not_ready() {

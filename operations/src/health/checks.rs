@@ -543,6 +543,14 @@ pub const CHECKS: &[Check] = &[
         run: |view| recommendations::release(view, lint::end_of_life),
     },
     Check {
+        name: "kubernetes_end_of_life",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A node runs a Kubernetes release that gets no more fixes. \
+                  [Upgrade](upgrade-kubernetes.md).",
+        run: recommendations::kubernetes_end_of_life,
+    },
+    Check {
         name: "advisories",
         severity: Recommendation,
         in_plan: false,

@@ -19,6 +19,7 @@ use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::requirement::{Need, check, tools};
 use quorate_providers::host::{files, runtime};
 use quorate_providers::kube::release::DATA_DIR;
+use quorate_providers::kubeadm::upgrade_checks;
 use quorate_transport::path::parent;
 
 use super::{new_disks, new_nodes, stale_ca_keys};
@@ -111,6 +112,7 @@ pub(super) async fn of_plan(
     errors.extend(overlaps);
     errors.extend(stale_keys);
     errors.extend(mixed_default_images(objects));
+    errors.extend(upgrade_checks::preflight::check(look, objects).await);
     errors
 }
 

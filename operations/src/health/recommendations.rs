@@ -9,6 +9,7 @@ use quorate_engine::state::rfc3339;
 use quorate_providers::advice::upgrade_by_hand;
 use quorate_providers::etcd::resource::cluster::ClusterAttrs;
 use quorate_providers::etcd::spec::version::EtcdVersion;
+use quorate_providers::kube::version::minor_of;
 use quorate_providers::lint::Finding;
 use quorate_providers::releases::RELEASES;
 
@@ -32,6 +33,35 @@ pub(super) fn release(view: &View<'_>, lint: fn(&EtcdVersion) -> Option<Finding>
             .map(quorate_providers::lint::diagnostic)
     });
     problems.into_iter().map(|problem| problem.without_state(upgrade_by_hand())).collect()
+}
+
+/// Reports the oldest release among the API servers and the kubelets of each cluster.
+pub(super) fn kubernetes_end_of_life(view: &View<'_>) -> Vec<Problem> {
+    let mut problems = Vec::new();
+    for cluster in view.kubernetes {
+        let api_servers = cluster.nodes.iter().map(|node| (node.version(), &node.name));
+        let kubelets = cluster.objects().iter().map(|node| (node.version.as_deref(), &node.name));
+        let releases = api_servers.chain(kubelets);
+        let oldest = releases.filter_map(|(version, name)| Some((minor_of(version?)?, name))).min();
+        problems.extend(oldest.and_then(|(minor, name)| out_of_support(name, minor, view.now)));
+    }
+    problems
+}
+
+fn out_of_support(node: &str, minor: u32, now: i64) -> Option<Problem> {
+    // A release that is older than the table has lost its support before the first entry.
+    let (listed, last_day) = RELEASES.kubernetes_support.range(minor..).next()?;
+    let today = format!("{:.10}", rfc3339(now));
+    if today <= *last_day {
+        return None;
+    }
+    let when = if *listed == minor { "on" } else { "before" };
+    let detail = format!(
+        "{node} runs Kubernetes 1.{minor}, whose support ended {when} {last_day}. It gets no more \
+         security fixes."
+    );
+    let help = format!("Upgrade one minor version at a time, starting with 1.{}.", minor + 1);
+    Some(Problem::new("Kubernetes release is out of support", detail, help))
 }
 
 /// Without this, the absence of advisories would look like good news for ever.
@@ -93,6 +123,15 @@ pub(super) fn no_compaction(view: &View<'_>) -> Vec<Problem> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn kubernetes_release_is_out_of_support_after_its_last_day() {
+        const JUNE_29_2026: i64 = 1_782_691_200;
+        assert!(out_of_support("cp0", 33, JUNE_29_2026 - 1).is_none());
+        for (minor, has_ended) in [(20, true), (33, true), (34, false), (99, false)] {
+            assert_eq!(out_of_support("cp0", minor, JUNE_29_2026).is_some(), has_ended, "{minor}");
+        }
+    }
 
     #[test]
     fn table_of_releases_is_outdated_after_six_months() {

@@ -65,6 +65,19 @@ impl<O: Operator> Restoring<'_, O> {
         targets
     }
 
+    /// Queries the nodes of a `configured` control plane.
+    pub(super) async fn read_control_plane(
+        &self,
+        addr: &InstanceAddr,
+        configured: &Value,
+    ) -> ObservedControlPlane {
+        let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
+        let stored = self.state.state().objects.get(addr);
+        let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
+        let recorded = recorded.unwrap_or(Value::NULL);
+        ObservedControlPlane::read(&*self.run.world, configured, recorded).await
+    }
+
     /// Fails if a control plane would lack a key for the data of `snapshot`, so that Kubernetes
     /// could not use the restored data. If the snapshot must be read, it is replaced by a
     /// downloaded copy.
@@ -78,11 +91,7 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<Vec<Diagnostic>, O::Error> {
         let mut warnings = Vec::new();
         for (addr, configured) in &self.cluster.control_planes {
-            let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
-            let stored = self.state.state().objects.get(addr);
-            let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
-            let recorded = recorded.unwrap_or(Value::NULL);
-            let found = ObservedControlPlane::read(&*self.run.world, configured, recorded).await;
+            let found = self.read_control_plane(addr, configured).await;
             // A control plane that still exists has the keys for a survivor's data, which is its
             // own. A snapshot may need keys that it has dropped since.
             let may_lack_keys = found.is_lost() || (!is_from_survivor && found.encrypts());

@@ -3,6 +3,7 @@
 mod cluster;
 mod force_new_cluster;
 mod kubernetes;
+mod kubernetes_version;
 mod members;
 mod operator;
 mod preflight;

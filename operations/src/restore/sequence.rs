@@ -270,6 +270,9 @@ impl<O: Operator> Restoring<'_, O> {
     ) -> Result<ClusterId, O::Error> {
         self.check_settings(preview, found, snapshot.version.as_deref())?;
         self.check_no_split(found, None).await?;
+        for warning in self.check_kubernetes_version(&mut snapshot, survivor.is_some()).await? {
+            self.operator.warn(warning);
+        }
         for warning in self.check_keys(&mut snapshot, survivor.is_some()).await? {
             self.operator.warn(warning);
         }

@@ -55,6 +55,7 @@ mod tests {
     #[test]
     fn every_supported_minor_has_a_tag() {
         for (expected, (minor, tags)) in (OLDEST_MINOR..).zip(&RELEASES.kubernetes) {
+            assert!(RELEASES.kubernetes_support.contains_key(minor), "{minor}");
             assert!(*minor == expected && tags.contains_key(&0), "{minor}");
         }
     }

@@ -98,6 +98,11 @@ impl FromStr for KubernetesVersion {
     }
 }
 
+/// Returns the minor version of any 1.x release, including one that Quorate does not support.
+pub fn minor_of(version: &str) -> Option<u32> {
+    number(version.strip_prefix("1.")?.split('.').next()?)
+}
+
 /// Parses a version component. Unlike `u32::from_str`, rejects a leading sign.
 pub(crate) fn number(text: &str) -> Option<u32> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());

@@ -1,6 +1,7 @@
 //! The static pods of a control plane node. (kubernetes.io: "Implementation details" of kubeadm)
 
 use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value as Json};
 
 use super::node::DIR;
 
@@ -55,5 +56,19 @@ impl Component {
     /// Returns the path of its manifest.
     pub fn manifest(self) -> String {
         format!("{DIR}/manifests/{}.yaml", self.name())
+    }
+
+    /// Returns its `extraArgs` in a `ClusterConfiguration`, each as `--name=value`.
+    pub(super) fn extra_flags(self, cluster: &Map<String, Json>) -> Vec<String> {
+        let section = cluster.get(self.section()).unwrap_or(&Json::Null);
+        let word = |name: &str, value: &Json| Some(format!("--{name}={}", value.as_str()?));
+        match &section["extraArgs"] {
+            Json::Object(map) => map.iter().filter_map(|(name, value)| word(name, value)).collect(),
+            Json::Array(list) => list
+                .iter()
+                .filter_map(|flag| word(flag["name"].as_str()?, &flag["value"]))
+                .collect(),
+            _ => Vec::new(),
+        }
     }
 }

@@ -232,16 +232,7 @@ impl Declared {
             mounts.retain(|mount| mount.name != name);
             mounts.push(VolumeMount::new(name, host_path, mount_path));
         }
-        let section = self.cluster.get(component.section()).unwrap_or(&Json::Null);
-        let word = |name: &str, value: &Json| Some(format!("--{name}={}", value.as_str()?));
-        let command = match &section["extraArgs"] {
-            Json::Object(map) => map.iter().filter_map(|(name, value)| word(name, value)).collect(),
-            Json::Array(list) => list
-                .iter()
-                .filter_map(|flag| word(flag["name"].as_str()?, &flag["value"]))
-                .collect(),
-            _ => Vec::new(),
-        };
+        let command = component.extra_flags(&self.cluster);
         Container { command, mounts }
     }
 

@@ -32,6 +32,7 @@ pub mod subnets;
 mod survey;
 pub mod turn;
 pub(crate) mod untried_settings;
+pub mod upgrade_checks;
 
 pub use api_client::ApiServerCall;
 pub use cluster::{KIND as CLUSTER, KubeadmCluster};

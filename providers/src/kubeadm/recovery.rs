@@ -13,12 +13,13 @@ use zeroize::Zeroizing;
 
 use super::api_client;
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
-use super::declared::Declared;
+use super::declared::{Declared, release_of};
 use super::keys::encryption_destination;
 use super::node::{ADMIN_CONF, KUBELET_CONF};
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml;
 use crate::tls::bundle;
 
@@ -76,6 +77,19 @@ impl ObservedControlPlane {
 
     fn api_servers(&self) -> impl Iterator<Item = (&String, &ObservedNode)> {
         self.nodes.iter().filter(|(_, node)| node.has_api_server())
+    }
+
+    /// Returns the version of Kubernetes that will use restored data, if it is known.
+    pub fn version_after_restore(&self, configured: &Value) -> Option<KubernetesVersion> {
+        if self.is_lost() {
+            let declared = ControlPlaneAttrs::of(configured).kubernetes_version();
+            let captured = || Some(Captured::of(&self.object).summary()?.version);
+            return release_of(&declared.or_else(captured)?).ok();
+        }
+        // The newest counts, so that a half-upgraded cluster can restore its own snapshot.
+        let running =
+            self.api_servers().filter_map(|(_, node)| release_of(&node.summary.version).ok());
+        running.max_by_key(|version| (version.minor(), version.patch()))
     }
 
     /// Returns true if no reachable node has an API server.

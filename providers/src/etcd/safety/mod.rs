@@ -13,6 +13,7 @@ mod data;
 mod effect;
 mod handshakes;
 mod in_use;
+mod kubernetes_upgrade;
 mod model;
 mod one_cluster;
 mod process;
@@ -56,7 +57,8 @@ const INVARIANTS: [Invariant; 9] = [
 pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
     let index = model::Index::of(plan);
     let mut findings = Vec::new();
-    for model in &Model::of(plan, &index) {
+    let models = Model::of(plan, &index);
+    for model in &models {
         // A restore stops every process, and changes no setting (`restore/settings.rs`).
         if model.observed.condition == ClusterCondition::Restoring {
             continue;
@@ -66,6 +68,7 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
             None => findings.extend(warnings::all(model)),
         }
     }
+    findings.extend(kubernetes_upgrade::check(plan, &models));
     findings.extend(untried_settings::check(plan));
     findings
 }

@@ -34,8 +34,8 @@ use crate::kubeadm::programs::ask;
 /// The name of the kubelet among the programs of a node.
 pub(super) const KUBELET: &str = "kubelet";
 /// What a dry run uses for values that are not compared, so that kubeadm detects nothing.
-pub(super) const ANY_ADDRESS: &str = "192.0.2.1";
-const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
+pub(in crate::kubeadm) const ANY_ADDRESS: &str = "192.0.2.1";
+pub(in crate::kubeadm) const ANY_SOCKET: &str = "unix:///run/containerd/containerd.sock";
 /// The certificate directory of a dry run, which does not exist. kubeadm takes a `ca.crt` without
 /// its key, as on a worker, for an external CA, and then fails unless it finds all certificates.
 const NO_CERTIFICATES: &str = "/run/quorate.no-certificates";

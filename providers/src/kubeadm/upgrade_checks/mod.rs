@@ -1,0 +1,31 @@
+//! Says before an upgrade of Kubernetes what would go wrong. Each rule is checked at the first
+//! stage that has its facts:
+//!
+//! | Facts | Stage | Module |
+//! |---|---|---|
+//! | The versions of one node | The plan of that node | `versions` |
+//! | The other objects of the plan | The verifier | `start` |
+//! | What the hosts and the API report | Preflight | `preflight`, `removed_apis` |
+//! | What the new binaries accept | The apply, before anything stops | `trial` |
+//!
+//! An offline plan has the first two. `restored_data` has the rule for a snapshot.
+
+pub mod preflight;
+mod removed_apis;
+pub mod restored_data;
+pub(crate) mod start;
+pub(super) mod trial;
+pub(super) mod versions;
+
+/// The most findings of one kind that a message lists.
+const MAX_LISTED: usize = 10;
+
+/// Formats findings as a list that follows a colon.
+fn list(findings: &[String]) -> String {
+    let listed = findings.iter().take(MAX_LISTED);
+    let mut text: String = listed.map(|finding| format!("\n  - {finding}")).collect();
+    if findings.len() > MAX_LISTED {
+        text += &format!("\n  - and {} more", findings.len() - MAX_LISTED);
+    }
+    text
+}
