@@ -172,6 +172,12 @@ impl Inner {
     }
 
     fn read_api(&self, path: &str) -> Reply {
+        if path == "/metrics" {
+            return Reply::Http {
+                status: 200,
+                body: b"process_start_time_seconds 1\n".as_slice().into(),
+            };
+        }
         let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
         let object = match path.rsplit('/').collect::<Vec<_>>()[..] {
             ["readyz", ..] => Some(json!("ok")),

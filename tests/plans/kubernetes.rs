@@ -120,3 +120,16 @@ async fn restart_of_the_only_api_server_is_downtime() {
     let plan = cluster.plan(&hcl(AUDIT).replace(SECOND_NODE, ""), Goal::Converge, NOW).await;
     assert!(plan.contains("Downtime    No API server is spare"), "{plan}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_names_its_versions_its_order_and_a_blocking_budget() {
+    let at = |version: &str| hcl(&format!("kubernetes_version = {version:?}"));
+    let cluster = running(&at("1.34.1")).await;
+    cluster.simulation.workload(|workload| {
+        workload.add_pod("web", "w2", Some("ReplicaSet"));
+        workload.is_budget_exhausted = true;
+    });
+    let plan = cluster.plan(&at("1.35.0"), Goal::Converge, NOW).await;
+    golden("kubernetes-upgrade", summary(&plan));
+    assert!(plan.contains("disruption budget"), "{plan}");
+}

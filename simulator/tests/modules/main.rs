@@ -56,6 +56,7 @@ mod shared_files;
 mod simulation;
 mod slow_members;
 mod status;
+mod upgrade_checks;
 
 use std::collections::BTreeMap;
 use std::path::Path;

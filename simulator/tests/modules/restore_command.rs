@@ -35,6 +35,8 @@ pub(crate) struct Session {
     /// Notified at each approval.
     pub approved: Arc<Notify>,
     pub diagnostics: Diagnostics,
+    /// The warnings that accompany a proposal.
+    pub warnings: Diagnostics,
     /// True if every plan that issues a certificate fails, as with a signer that is down.
     pub is_signer_down: bool,
     /// True if a change of the members was approved.
@@ -115,6 +117,10 @@ impl Operator for Scripted<'_> {
             return Err(Diagnostic::external("Sign command failed", "It is down.").into());
         }
         Ok(())
+    }
+
+    fn warn(&mut self, warning: Diagnostic) {
+        self.session.warnings.push(warning);
     }
 
     fn restored(&mut self, _: &ClusterId) -> Result<(), Failure> {

@@ -88,7 +88,9 @@ impl<'p> Upgrade<'p> {
     }
 
     async fn check_cluster(&self, look: &dyn Look) -> Vec<Diagnostic> {
-        let steps = self.cluster.steps.iter().filter(|step| upgrades_components(step));
+        let of_nodes = self.nodes.iter().flat_map(|(node, _)| node.steps);
+        let steps =
+            self.cluster.steps.iter().chain(of_nodes).filter(|step| upgrades_components(step));
         let upgraded: Vec<Host> = steps.filter_map(|step| step.host.clone()).collect();
         if upgraded.is_empty() {
             return Vec::new();
@@ -110,7 +112,7 @@ impl<'p> Upgrade<'p> {
     /// Completes [`super::start`] with the health of the control plane, and with the kubelets that
     /// Quorate does not manage.
     async fn check_start(&self, look: &dyn Look) -> Result<(), Diagnostic> {
-        let versions = self.nodes.iter().map(|(_, versions)| versions.clone());
+        let versions = self.nodes.iter().map(|(_, versions)| versions);
         let Some(from) = version_before_start(versions, self.to) else { return Ok(()) };
         let Some(control_plane) = self.control_plane() else { return Ok(()) };
         let control_plane = control_plane.query(look, look, &|_| true).await;

@@ -41,8 +41,8 @@ impl<'p> UpgradeStart<'p> {
         let to = declared_version(cluster)?;
         let mut objects: Vec<Object<'p>> = plan.objects.iter().collect();
         objects.retain(|object| object.addr.module == cluster.addr.module);
-        let nodes = objects.iter().filter_map(|object| node_versions(object));
-        let from = version_before_start(nodes, to)?;
+        let nodes: Vec<_> = objects.iter().copied().filter_map(node_versions).collect();
+        let from = version_before_start(nodes.iter(), to)?;
         Some(UpgradeStart { cluster: cluster.addr, from, to, objects })
     }
 
@@ -112,8 +112,8 @@ impl<'p> UpgradeStart<'p> {
 
 /// Returns the version of a control plane with these `nodes`, if it is behind the `wanted` one and
 /// no node has begun the upgrade.
-pub(super) fn version_before_start(
-    nodes: impl Iterator<Item = NodeVersions>,
+pub(super) fn version_before_start<'n>(
+    nodes: impl Iterator<Item = &'n NodeVersions>,
     wanted: KubernetesVersion,
 ) -> Option<KubernetesVersion> {
     let mut running = Vec::new();
