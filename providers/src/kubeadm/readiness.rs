@@ -302,6 +302,16 @@ impl NewNode {
         ))
     }
 
+    /// Returns what would keep another version of the `kubelet` from starting on a running node.
+    pub(super) fn obstacles_to(&self, facts: &Facts, kubelet: KubernetesVersion) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.needs(Check::Runtime) {
+            problems.extend(outdated_runtime(facts, kubelet));
+        }
+        problems.extend(self.cgroup_v1(facts, kubelet));
+        problems
+    }
+
     fn cgroup_v1(&self, facts: &Facts, kubelet: KubernetesVersion) -> Option<String> {
         let is_unsupported = facts.cgroup_version == Some(1) && kubelet.has(&NO_CGROUP_V1);
         if !is_unsupported {

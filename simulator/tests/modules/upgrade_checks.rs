@@ -186,9 +186,7 @@ async fn old_etcd_is_refused() {
 async fn unsupported_hosts_and_unmanaged_kubelets_are_refused() {
     let cluster = Cluster::new().await;
     let facts = cluster.hosts[WORKER].world().facts.clone().unwrap();
-    let runtime =
-        attrs::with(facts.attr("container_runtime").unwrap(), [("version", "1.5.9".into())]);
-    let outdated = [("cgroup_version", Value::from(1)), ("container_runtime", runtime)];
+    let outdated = [("cgroup_version", Value::from(1)), ("containerd_version", "1.5.9".into())];
     cluster.hosts[WORKER].world().facts = Some(attrs::with(&facts, outdated));
     let node = json!({
         "metadata": { "name": "legacy" },
@@ -201,7 +199,7 @@ async fn unsupported_hosts_and_unmanaged_kubelets_are_refused() {
     let nodes = json!({ "items": [ready("cp0"), ready("cp1"), node] });
     cluster.serve(CP0, "/api/v1/nodes?", &nodes.to_string());
     let refused = cluster.refusal(&at(NEXT)).await;
-    for cause in ["infra3: the host uses cgroup v1", "1.5.9", "legacy has kubelet 1.31.2"] {
+    for cause in ["worker0: the host uses cgroup v1", "1.5.9", "legacy has kubelet 1.31.2"] {
         assert_contains(&refused, cause);
     }
 }

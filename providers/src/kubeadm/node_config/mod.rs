@@ -40,8 +40,8 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Names, attributes, record};
 use crate::{attrs, import_id, rules};
 
-pub(super) use self::waits::unless_crashing;
 pub(super) use self::reading::{ANY_ADDRESS, ANY_SOCKET, ReadingRequest};
+pub(super) use self::waits::unless_crashing;
 
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
 /// plan whatever is not a renewal.

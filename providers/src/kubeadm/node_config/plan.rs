@@ -19,6 +19,7 @@ use crate::kube::fields;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
 use crate::kubeadm::health::{Part, Parts};
+use crate::kubeadm::upgrade_checks;
 
 /// The inputs of a plan, parsed.
 struct Case<'a> {
@@ -105,6 +106,7 @@ impl Case<'_> {
         let mut work = Work::default();
         let mut notes = Vec::new();
         if !self.is_renewal_only {
+            self.check_version()?;
             self.check_cgroup_driver(running)?;
             self.add_changed_settings(&mut work);
             // A misspelled key can have an empty value, which changes no field.
@@ -161,6 +163,14 @@ impl Case<'_> {
 
     fn declared_version(&self) -> Option<String> {
         upgrade::wanted_version(self.request.proposed)
+    }
+
+    fn check_version(&self) -> Result<(), Refusal> {
+        let Some(wanted) = self.declared_version() else { return Ok(()) };
+        let seen = self.request.prior.or(self.request.found);
+        let Some(versions) = seen.and_then(NodeVersions::of) else { return Ok(()) };
+        upgrade_checks::versions::check_node(&self.node.node_name, &versions, &wanted)
+            .map_err(|error| Refusal::of(Names::<NodeAttrs>::kubernetes_version, error))
     }
 
     fn awaits_upgrade(&self) -> bool {

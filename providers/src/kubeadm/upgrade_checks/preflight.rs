@@ -7,6 +7,7 @@ use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 use super::start::{check_healthy, version_before_start};
 use super::versions::{check_skew, parse};
 use super::{list, removed_apis};
+use crate::attrs;
 use crate::host::facts::Facts;
 use crate::kube::version::KubernetesVersion;
 use crate::kubeadm::cluster::ControlPlaneAttrs;
@@ -14,7 +15,6 @@ use crate::kubeadm::node_config::upgrade::NodeVersions;
 use crate::kubeadm::readiness::NewNode;
 use crate::kubeadm::status::{Kubernetes, Node, Readiness};
 use crate::kubeadm::{CLUSTER, binaries, upgrades_components};
-use crate::kubelet::readiness::outdated_runtime;
 
 /// Returns the errors and warnings about the upgrades of a plan. A plan without one asks nothing.
 pub async fn check(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
@@ -62,7 +62,8 @@ impl<'p> Upgrade<'p> {
             }
             let activation = node.steps.iter().find(|step| binaries::is_activation(step));
             if let Some(host) = activation.and_then(|step| step.host.as_ref()) {
-                queries.push(self.problems_of_host(look, host));
+                let name = attrs::text(node.after, "node_name").unwrap_or_default();
+                queries.push(self.problems_of_node(look, name, host));
             }
         }
         let problems = join_all(queries).await.concat();
@@ -78,13 +79,13 @@ impl<'p> Upgrade<'p> {
         Some(error.help("Fix one node at a time, and then plan the upgrade again."))
     }
 
-    async fn problems_of_host(&self, look: &dyn Look, host: &Host) -> Vec<String> {
+    async fn problems_of_node(&self, look: &dyn Look, name: &str, host: &Host) -> Vec<String> {
         let replies = look.ask(host, vec![Query::Facts]).await.unwrap_or_default();
         let [Reply::Value(facts)] = &replies[..] else { return Vec::new() };
         let Ok(facts) = Facts::read(facts) else { return Vec::new() };
-        let cgroups = NewNode::of(self.cluster.after, host).cgroup_v1(&facts, self.to);
-        let problems = outdated_runtime(&facts, self.to).into_iter().chain(cgroups);
-        problems.map(|problem| format!("{host}: {problem}")).collect()
+        let Ok(node) = NewNode::of(self.cluster.after, name, None) else { return Vec::new() };
+        let problems = node.obstacles_to(&facts, self.to).into_iter();
+        problems.map(|problem| format!("{name}: {problem}")).collect()
     }
 
     async fn check_cluster(&self, look: &dyn Look) -> Vec<Diagnostic> {
