@@ -90,7 +90,7 @@ impl Inner {
         let reply = json!({
             "keys": { "pki": Json::from_iter(pki.map(|of| (of, world.text(of)))), "encryption": encryption },
             "settings": self.settings(host),
-            "manifest": manifest.map(|text| format!("{text}\nkube-apiserver:v1.34.1")),
+            "manifest": manifest.filter(|text| !text.is_empty()).map(|text| format!("{text}\nkube-apiserver:v1.34.1")),
             "is_node": file("kubelet.conf").is_some(),
             "is_initializing": file("quorate-init.yaml").is_some(),
         });

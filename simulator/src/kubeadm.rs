@@ -13,7 +13,7 @@ use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};
 use serde_json::{Value as Json, json};
 
-use super::{Inner, Simulation, kubernetes};
+use super::{Inner, Simulation, kubernetes, upgrade};
 
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
@@ -23,7 +23,7 @@ const CLIENT_CERTIFICATES: [&str; 3] = [
     "/etc/kubernetes/scheduler.conf",
 ];
 /// The name, the section of the `ClusterConfiguration` and the phase of each component.
-const COMPONENTS: [[&str; 3]; 3] = [
+pub(super) const COMPONENTS: [[&str; 3]; 3] = [
     ["kube-apiserver", "apiServer", "apiserver"],
     ["kube-controller-manager", "controllerManager", "controller-manager"],
     ["kube-scheduler", "scheduler", "scheduler"],
@@ -42,10 +42,10 @@ pub struct ConfigMaps {
 }
 
 /// A configuration file, with kubeadm's defaults.
-struct Config {
+pub(super) struct Config {
     /// The `InitConfiguration` or the `JoinConfiguration`.
-    node: Json,
-    settings: ConfigMaps,
+    pub node: Json,
+    pub settings: ConfigMaps,
 }
 
 impl Config {
@@ -71,7 +71,7 @@ impl Config {
         node["localAPIEndpoint"]["advertiseAddress"].as_str().unwrap_or_default()
     }
 
-    fn manifest(&self, name: &str, section: &str) -> String {
+    pub fn manifest(&self, name: &str, section: &str) -> String {
         let cluster = &self.settings.cluster;
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let mut command = vec![name.to_owned()];
@@ -175,6 +175,7 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
             let version = world.facts.as_ref()?.attr("kubeadm_version")?.as_str()?;
             Some(Reply::Value(format!("v{version}").into()))
         }
+        Query::KubeletVersion => Some(Reply::Value(upgrade::kubelet_version(world)?.into())),
         Query::KubeadmDryRun { config } => Some(dry_run(config, world)),
         Query::Http { url } if url.ends_with(":10248/healthz") => {
             world.text(KUBELET_CONFIG)?.contains("broken").then_some(Reply::Absent)
@@ -299,7 +300,7 @@ impl Inner {
                 let kubelet = &self.config_maps.as_ref().unwrap().kubelet;
                 write(world, KUBELET_CONFIG, yaml::document(kubelet));
             }
-            ["token", "create"] => {}
+            ["token", "create"] | ["config", "images", "pull"] => {}
             _ => panic!("kubeadm {command:?} is not simulated"),
         }
     }

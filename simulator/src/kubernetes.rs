@@ -14,7 +14,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 
 use super::kubeadm::{self, KUBELET_CONFIG, crashes, manifest_path};
-use super::{Inner, Simulation};
+use super::{Inner, Simulation, upgrade};
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
 const API_SERVER: &str = "kube-apiserver";
@@ -45,6 +45,10 @@ pub struct Kubernetes {
     pub idle: BTreeSet<&'static str>,
     /// The seconds by which the clocks of the leaders are behind.
     pub leader_clock_lag: i64,
+    /// The hosts and the components that keep exiting once `kubeadm upgrade` has replaced them.
+    pub broken_by_upgrade: Vec<(String, &'static str)>,
+    /// The version of kube-proxy, if the cluster has it.
+    pub kube_proxy: Option<String>,
     /// Replies that replace the simulated ones: on a host, to any query whose JSON contains a text.
     pub replies: Vec<(&'static str, &'static str, Reply)>,
     /// The Node objects that have a host, by that host.
@@ -55,6 +59,8 @@ pub struct Kubernetes {
 struct Node {
     name: String,
     has_kubelet: bool,
+    kubelet_version: Option<String>,
+    api_server_version: Option<String>,
     has_disk_pressure: bool,
     /// The components that would work if they were elected.
     candidates: Vec<&'static str>,
@@ -79,10 +85,17 @@ impl Kubernetes {
         let node = Node {
             name: name.trim().to_owned(),
             has_kubelet: has_kubelet(world),
+            kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
+            api_server_version: upgrade::api_server_version(world),
             has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
             candidates: kubeadm::other_components(world).filter(can_lead).collect(),
         };
         self.nodes.insert(host.to_owned(), node);
+    }
+
+    /// Returns the versions of the API servers that have a mirror pod.
+    pub(super) fn api_server_versions(&self) -> impl Iterator<Item = &String> {
+        self.nodes.values().filter_map(|node| node.api_server_version.as_ref())
     }
 
     /// Runs `kubectl delete node/NAME`, and ignores any other command.
@@ -187,6 +200,9 @@ impl Inner {
             }
             ["pods", ..] => Some(self.workload.page_of_pods(parameters)),
             ["poddisruptionbudgets", ..] => Some(self.workload.page_of_budgets()),
+            ["kube-proxy", "daemonsets", ..] => {
+                self.kubernetes.kube_proxy.as_deref().map(kube_proxy)
+            }
             [name, "leases", ..] => Some(self.lease(name)),
             // Only a pod that passes its probes is read.
             [pod, "pods", ..] => {
@@ -223,7 +239,10 @@ impl Inner {
             } else {
                 reporting
             };
-            let object = node_object(&node.name, ready, node.has_disk_pressure);
+            let mut object = node_object(&node.name, ready, node.has_disk_pressure);
+            if let Some(version) = &node.kubelet_version {
+                object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
+            }
             objects.push(self.workload.complete(object, self.api_servers.contains_key(host)));
         }
         for number in 0..faults.other_nodes {
@@ -275,6 +294,11 @@ fn node_object(name: &str, (status, message): (&str, &str), has_disk_pressure: b
         "metadata": { "name": name },
         "status": { "conditions": conditions, "nodeInfo": { "kubeletVersion": "v1.34.1" } },
     })
+}
+
+fn kube_proxy(version: &str) -> Json {
+    let container = json!({ "image": format!("registry.k8s.io/kube-proxy:v{version}") });
+    json!({ "spec": { "template": { "spec": { "containers": [container] } } } })
 }
 
 fn ready_pod((name, _): &(&str, u16)) -> Json {

@@ -22,6 +22,7 @@ mod revocation;
 mod start;
 mod transfer;
 mod trust;
+mod upgrade;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -636,6 +637,7 @@ fn new_member(id: String, peer_url: &str) -> ListedMember {
 
 impl ServiceSimulator for Simulation {
     fn after_step(&self, host: &str, world: &mut World, removed: &[String]) {
+        upgrade::update_facts(world);
         let mut inner = self.inner();
         inner.observe_host(host, world);
         inner.sync(host, world);

@@ -121,7 +121,7 @@ impl Workload {
         }
     }
 
-    fn record_stop(&mut self, node: &str) {
+    pub(super) fn record_stop(&mut self, node: &str) {
         for pod in self.pods_on(node) {
             if pod["metadata"]["labels"]["owner"] != "DaemonSet" {
                 self.stopped_undrained.extend(pod["metadata"]["name"].as_str().map(str::to_owned));

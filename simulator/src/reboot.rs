@@ -2,7 +2,7 @@
 
 use quorate_transport::fake::{HostFault, World};
 
-use super::Inner;
+use super::{Inner, upgrade};
 
 /// The number of queries that a host and its member answer after `systemctl reboot` has returned.
 const SHUTDOWN_QUERIES: u32 = 8;
@@ -25,6 +25,13 @@ impl Inner {
                 self.admit(host, source);
             }
             ["kubeadm", arguments @ ..] => self.run_kubeadm(host, world, arguments),
+            [path, arguments @ ..] if path.ends_with("/kubeadm") => {
+                self.run_staged_kubeadm(host, world, path, arguments);
+            }
+            ["mv", _, "/usr/local/bin/kubelet"] => self.replace_kubelet(host, world),
+            ["sh", "-c", _, "repair", backups, paths @ ..] => {
+                upgrade::repair(world, backups, paths)
+            }
             _ => {}
         }
     }

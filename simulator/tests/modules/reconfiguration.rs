@@ -322,13 +322,8 @@ async fn plan_refuses_misspelled_keys_and_fixed_settings() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn upgrade_is_left_to_kubeadm_and_is_never_undone() {
+async fn upgrade_by_hand_is_never_undone() {
     let cluster = Cluster::new().await;
-    let ahead = r#"kubernetes_version = "1.35.0""#;
-    cluster.converge(&config(ahead)).await;
-    let warnings = async || crate::text(&cluster.bench.plan(&config(ahead)).await.diagnostics);
-    assert_contains(&warnings().await, "is 1.35.0, but the cluster runs 1.34.1");
-
     let upgrade = |node: &Fake| {
         let facts = node.world().facts.clone().unwrap();
         node.world().facts = Some(facts.with_parts(|name, value| match name {
@@ -344,12 +339,11 @@ async fn upgrade_is_left_to_kubeadm_and_is_never_undone() {
     let mut config_maps = cluster.simulation.config_maps();
     config_maps.cluster["kubernetesVersion"] = "v1.35.0".into();
     cluster.simulation.set_config_maps(config_maps);
-    assert_eq!(cluster.bench.plan(&config(ahead)).await.steps, [""; 0]);
+    assert_eq!(cluster.bench.plan(&config("")).await.steps, [""; 0]);
     assert_contains(&cluster.refusal(&config(AUDIT)).await, "Finish the upgrade");
 
     upgrade(&cluster.hosts[2]);
-    cluster.converge(&config(&format!("{ahead}\n{AUDIT}"))).await;
-    assert!(!warnings().await.contains("not upgraded"));
+    cluster.converge(&config(AUDIT)).await;
     assert_contains(&read(&cluster.hosts[2], API_SERVER), "kube-apiserver:v1.35.0");
     assert_eq!(cluster.simulation.config_maps().cluster["kubernetesVersion"], "v1.35.0");
 }

@@ -9,9 +9,9 @@ use super::{Cluster, MACHINES, NONE, assert_fails, reboot, restart, with_runtime
 
 /// A moment in a run: some time after the hosts have run a number of steps.
 #[derive(Clone, Copy, Debug)]
-struct Kill {
-    steps: usize,
-    delay: Duration,
+pub(super) struct Kill {
+    pub steps: usize,
+    pub delay: Duration,
 }
 
 impl Cluster {
@@ -26,7 +26,7 @@ impl Cluster {
     }
 
     /// Returns the number of steps at which the run was killed, or `None` if it has ended first.
-    async fn kill(&self, kill: Kill, run: impl Future) -> Option<usize> {
+    pub(super) async fn kill(&self, kill: Kill, run: impl Future) -> Option<usize> {
         let is_due = async {
             self.until(|| self.steps() >= kill.steps).await;
             let steps = self.steps();

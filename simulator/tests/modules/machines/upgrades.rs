@@ -1,0 +1,293 @@
+//! Upgrades of Kubernetes, with interruptions and failures.
+
+use std::time::Duration;
+
+use quorate_engine::scope::Goal;
+use quorate_engine::world::Op;
+use quorate_simulator::API_SERVER;
+use quorate_transport::fake::HostFault;
+use tokio::sync::OnceCell;
+
+use super::kills::Kill;
+use super::{CONTAINERD, Cluster, NONE, assert_fails, descriptions, without};
+use crate::cluster::healthy_host;
+use crate::control_plane::read;
+use crate::fixture::Fixture;
+use crate::latency::Latency;
+use crate::reconfiguration::assert_contains;
+use crate::text;
+
+const OLD: &str = "1.34.1";
+const NEW: &str = "1.35.0";
+const NODES: [&str; 4] = ["cp0", "cp1", "worker0", "worker1"];
+const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
+const POSTPONED: &str = "Kubernetes upgrade is postponed";
+/// A part of the command that upgrades the components.
+const KUBEADM_UPGRADE: &str = "--certificate-renewal";
+
+fn at(version: &str) -> String {
+    let inputs = format!(
+        r#"kubernetes_version = "{version}"
+        encryption_keys = ["key1"]
+        cluster_configuration = {{ apiServer = {{ extraArgs = {{ v = "2" }} }} }}
+        control_plane_endpoint"#
+    );
+    without(&[]).replace("control_plane_endpoint", &inputs)
+}
+
+impl Cluster {
+    async fn before_upgrade() -> Cluster {
+        static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
+        let create = async || {
+            let Cluster { bench, fakes, simulation } = Cluster::create(&at(OLD)).await;
+            simulation.kubernetes(|kubernetes| kubernetes.kube_proxy = Some(OLD.to_owned()));
+            simulation.workload(|workload| workload.add_pod("web", "worker0", Some("ReplicaSet")));
+            Fixture::of(&bench, fakes, simulation)
+        };
+        let (bench, fakes, simulation) = FIXTURE.get_or_init(create).await.copy();
+        Cluster { bench, fakes, simulation }
+    }
+
+    /// Returns a cluster whose upgrade has stopped at a component that keeps exiting.
+    async fn failed_at(node: &str, component: &'static str) -> Cluster {
+        let cluster = Cluster::before_upgrade().await;
+        let broken = (node.to_owned(), component);
+        cluster.simulation.kubernetes(|faults| faults.broken_by_upgrade.push(broken));
+        assert_fails(cluster.apply(&at(NEW)).await, &["is broken", "The upgrade has stopped"]);
+        assert!(cluster.simulation.api_servers().into_values().any(|serves| serves));
+        assert_eq!(NODES.map(|name| cluster.has_binary(name, "kubelet", OLD)), [true; 4]);
+        cluster.simulation.kubernetes(|faults| faults.broken_by_upgrade.clear());
+        cluster
+    }
+
+    fn has_binary(&self, node: &str, name: &str, version: &str) -> bool {
+        read(&self.host(node), &format!("/usr/local/bin/{name}")).contains(version)
+    }
+
+    /// Counts the steps that a node has run, and that contain `part`.
+    fn runs_of(&self, node: &str, part: &str) -> usize {
+        self.host(node).world().done.iter().filter(|op| op.to_string().contains(part)).count()
+    }
+
+    /// Applies, and asserts that everything has the version, and that nothing is left to do.
+    async fn reach(&self, version: &str, hcl: &str, nodes: &[&str]) {
+        self.apply(hcl).await.unwrap();
+        self.assert_at(version, nodes);
+        assert_eq!(self.bench.plan(hcl).await.steps, NONE);
+    }
+
+    #[track_caller]
+    fn assert_at(&self, version: &str, nodes: &[&str]) {
+        for node in nodes {
+            for name in ["kubeadm", "kubelet", "kubectl"] {
+                assert!(self.has_binary(node, name, version), "{name} on {node}");
+            }
+            if node.starts_with("cp") {
+                assert_contains(&read(&self.host(node), API_SERVER), version);
+                assert_contains(&read(&self.host(node), SCHEDULER), version);
+            }
+        }
+        let recorded = &self.simulation.config_maps().cluster["kubernetesVersion"];
+        assert_eq!(*recorded, format!("v{version}"));
+        self.simulation.kubernetes(|api| assert_eq!(api.kube_proxy.as_deref(), Some(version)));
+        self.assert_undisturbed();
+    }
+
+    /// Finishes an interrupted upgrade in one apply, which must repeat no finished part.
+    async fn resume_upgrade(&self) {
+        let mut finished = Vec::new();
+        for node in NODES {
+            for (record, step) in [("components", KUBEADM_UPGRADE), ("kubelet", "restart kubelet")]
+            {
+                let path = format!("/etc/kubernetes/quorate-upgrade/{record}");
+                let is_recorded = self.host(node).world().files.contains_key(&path);
+                if !is_recorded && self.runs_of(node, step) == 1 {
+                    finished.push((node, step));
+                }
+            }
+        }
+        self.reach(NEW, &at(NEW), &NODES).await;
+        for (node, step) in finished {
+            assert_eq!(self.runs_of(node, step), 1, "{step} on {node}");
+        }
+        for node in NODES {
+            assert_ne!(self.runs_of(node, "restart kubelet"), 0, "{node}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn raised_version_upgrades_the_cluster_in_one_apply() {
+    let cluster = Cluster::before_upgrade().await;
+    let manifest = read(&cluster.host("cp1"), API_SERVER);
+    let planned = cluster.bench.apply(&at(NEW)).await;
+    let components = "upgrades kube-apiserver, kube-controller-manager, kube-scheduler";
+    let order = [
+        format!("cp0 {components}"),
+        format!("cp1 {components}"),
+        "cp0 is drained (0 pods) and upgrades kubelet".to_owned(),
+        "cp1 is drained (0 pods) and upgrades kubelet".to_owned(),
+        "worker0 is drained (1 pod) and upgrades kubelet".to_owned(),
+        "worker1 is drained (0 pods) and upgrades kubelet".to_owned(),
+    ];
+    let order = order.map(|turn| format!("{turn} from {OLD} to {NEW}"));
+    assert_eq!(descriptions(&planned.disruptions), order);
+    assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
+    assert_contains(&text(&planned.diagnostics), "renews kubeadm's certificates");
+    let staging = planned.steps.iter().take_while(|step| !step.contains(KUBEADM_UPGRADE));
+    assert_eq!(staging.filter(|step| step.contains("images pull")).count(), NODES.len());
+
+    cluster.assert_at(NEW, &NODES);
+    assert_contains(&manifest, "--encryption-provider-config");
+    assert_eq!(read(&cluster.host("cp1"), API_SERVER), manifest.replace(OLD, NEW));
+    assert_eq!(cluster.bench.plan(&at(NEW)).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn patch_release_needs_no_drain() {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
+    cluster.reach("1.34.3", &at("1.34.3"), &NODES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn blocked_drain_keeps_the_old_kubelet() {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
+    assert_fails(cluster.apply(&at(NEW)).await, &["disruption budget", "The upgrade has stopped"]);
+    assert!(cluster.has_binary("worker0", "kubelet", OLD));
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = false);
+    cluster.resume_upgrade().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_version_can_be_set_again_until_a_node_has_finished() {
+    let cluster = Cluster::failed_at("cp0", "kube-apiserver").await;
+    cluster.reach(OLD, &at(OLD), &NODES).await;
+    assert_eq!(cluster.runs_of("cp1", "manifests"), 0);
+
+    let cluster = Cluster::failed_at("cp1", "kube-apiserver").await;
+    assert_fails(cluster.apply(&at(OLD)).await, &["cannot be downgraded"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn corrected_settings_come_first() {
+    let cluster = Cluster::failed_at("cp1", "kube-apiserver").await;
+    let corrected = at(NEW).replace(r#"v = "2""#, r#"v = "3""#);
+    assert_contains(&text(&cluster.bench.apply(&corrected).await.diagnostics), POSTPONED);
+    for (node, version) in [("cp0", NEW), ("cp1", OLD)] {
+        assert_contains(&read(&cluster.host(node), API_SERVER), "--v=3");
+        assert_contains(&read(&cluster.host(node), API_SERVER), version);
+    }
+    assert_eq!(cluster.bench.plan(&corrected).await.safeguards.before, []);
+    cluster.reach(NEW, &corrected, &NODES).await;
+    assert_eq!(cluster.runs_of("cp0", KUBEADM_UPGRADE), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_comes_first() {
+    let cluster = Cluster::failed_at("cp1", "kube-scheduler").await;
+    let now = cluster.bench.env.now;
+    cluster.host("cp0").world().put_certificate("/etc/kubernetes/admin.conf", now - 9..now + 9000);
+    assert_contains(&text(&cluster.bench.plan(&at(NEW)).await.diagnostics), POSTPONED);
+    cluster.bench.run("", Goal::RenewOnly, true).await;
+    assert_eq!(cluster.runs_of("cp0", "certs renew"), 1);
+    cluster.resume_upgrade().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_node_is_replaced_first() {
+    for (lost, kept) in [("cp0", "cp1"), ("cp1", "cp0")] {
+        let cluster = Cluster::failed_at("cp1", "kube-scheduler").await;
+        cluster.simulation.kubernetes(|api| api.kube_proxy = Some(OLD.to_owned()));
+        cluster.simulation.kill(lost);
+        cluster.host(lost).fault(0, HostFault::Unreachable);
+        assert_eq!(cluster.bench.plan(&at(NEW)).await.disruptions, []);
+
+        healthy_host(&cluster.fakes, "cp2").unit(CONTAINERD, "active", "enabled", &[]);
+        let replaced = at(NEW).replace(&format!("{lost} = \"10.0.1."), "cp2 = \"10.0.2.");
+        assert_contains(&text(&cluster.bench.apply(&replaced).await.diagnostics), POSTPONED);
+        cluster.reach(NEW, &replaced, &[kept, "cp2", "worker0", "worker1"]).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_that_is_off_delays_only_itself() {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.host("worker0").fault(0, HostFault::Unreachable);
+    cluster.reach(NEW, &at(NEW), &["cp0", "cp1", "worker1"]).await;
+    cluster.host("worker0").world().fault = None;
+    cluster.resume_upgrade().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn old_addons_are_an_unfinished_upgrade() {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.simulation.kubernetes(|api| api.kube_proxy = Some("1.33.4".to_owned()));
+    cluster.reach(OLD, &at(OLD), &NODES).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn files_that_a_power_cut_has_damaged_are_restored() {
+    for version in [NEW, OLD] {
+        let cluster = Cluster::failed_at("cp0", "kube-scheduler").await;
+        let node = cluster.host("cp0");
+        node.world().files.remove(SCHEDULER);
+        for path in [API_SERVER, "/etc/kubernetes/admin.conf", "/var/lib/kubelet/config.yaml"] {
+            node.put(path, 0o600, b"");
+        }
+        cluster.reach(version, &at(version), &NODES).await;
+        assert_contains(&read(&node, API_SERVER), "--encryption-provider-config");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_kubelet_is_rolled_back_and_stops_the_run() {
+    let steps = steps_on("worker0").await;
+    let restart = steps.iter().position(|op| op.to_string().contains("restart kubelet")).unwrap();
+    let cluster = Cluster::before_upgrade().await;
+    cluster.host("worker0").fault(restart, HostFault::Fail);
+    assert_fails(cluster.apply(&at(NEW)).await, &["was rolled back", "The upgrade has stopped"]);
+    let upgraded = NODES.map(|name| cluster.has_binary(name, "kubelet", NEW));
+    assert_eq!(upgraded, [true, true, false, false]);
+    cluster.assert_undisturbed();
+    cluster.reach(NEW, &at(NEW), &NODES).await;
+}
+
+/// Returns what an upgrade without faults runs on a node.
+async fn steps_on(node: &str) -> Vec<Op> {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.apply(&at(NEW)).await.unwrap();
+    cluster.host(node).world().done.clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_is_resumed_after_a_kill_in_each_round_trip() {
+    let mut kill = Kill { steps: 1, delay: Duration::ZERO };
+    loop {
+        let mut cluster = Cluster::before_upgrade().await;
+        cluster.bench.latency = Latency { pause: Duration::from_secs(2), seed: Some(1) };
+        let Some(steps) = cluster.kill(kill, cluster.apply(&at(NEW))).await else { break };
+        println!("{kill:?}");
+        cluster.resume_upgrade().await;
+        kill.steps = steps + 1;
+    }
+    assert!(kill.steps > 100, "too few runs were killed");
+}
+
+/// A control plane node has every kind of step that a worker has.
+#[tokio::test(start_paused = true)]
+async fn upgrade_is_resumed_after_each_step_within_a_round_trip() {
+    let mut steps: Vec<(usize, Op)> = steps_on("cp0").await.into_iter().enumerate().collect();
+    // One backup of a series stands for all.
+    let is_backup = |op: &Op| matches!(op, Op::KeepCopy { .. });
+    steps.dedup_by(|(_, next), (_, previous)| is_backup(next) && is_backup(previous));
+    for (index, op) in steps {
+        println!("{op}");
+        let cluster = Cluster::before_upgrade().await;
+        cluster.host("cp0").fault(index, HostFault::Drop);
+        cluster.apply(&at(NEW)).await.ok();
+        assert!(cluster.host("cp0").world().fault.is_none());
+        cluster.resume_upgrade().await;
+    }
+}
