@@ -14,6 +14,8 @@ const SNAPSHOTS_CALL: &str = "snapshots";
 pub enum BuiltinBlock {
     /// The directory or a file of an official release, under `install_dir`.
     Release,
+    /// The directory or a file in which a Kubernetes release is staged.
+    KubernetesRelease,
     /// A binary from `binaries_dir`.
     CustomBinary,
     /// The nftables rules for `clients`.
@@ -35,9 +37,11 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 15] = [
+const DECLARATIONS: [Declaration; 17] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
+    (BuiltinBlock::KubernetesRelease, "control-plane", "host_directory", "staged"),
+    (BuiltinBlock::KubernetesRelease, "control-plane", "host_file", "staged"),
     (BuiltinBlock::CustomBinary, "etcd-systemd", "host_file", "binary"),
     (BuiltinBlock::FirewallRules, "etcd-systemd", "host_file", "firewall"),
     (BuiltinBlock::FirewallUnit, "etcd-systemd", "host_file", "firewall_service"),

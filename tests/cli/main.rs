@@ -22,6 +22,7 @@ mod history;
 mod identity;
 mod import_certificate;
 mod offline;
+mod kubernetes_releases;
 mod releases;
 mod saved;
 mod sensitive;

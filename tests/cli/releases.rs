@@ -47,13 +47,13 @@ struct Site {
 }
 
 /// A mirror on a loopback port. It also serves as an HTTP proxy for `mirror.invalid`.
-struct Mirror {
-    url: String,
+pub(super) struct Mirror {
+    pub(super) url: String,
     site: Arc<Mutex<Site>>,
 }
 
 impl Mirror {
-    fn start() -> Mirror {
+    pub(super) fn start() -> Mirror {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let mirror = Mirror { url, site: Arc::default() };
@@ -82,12 +82,12 @@ impl Mirror {
         site.files.insert(format!("/v{version}/SHA256SUMS"), sums.into_bytes());
     }
 
-    fn put(&self, path: &str, bytes: &[u8]) {
+    pub(super) fn put(&self, path: &str, bytes: &[u8]) {
         self.site.lock().unwrap().files.insert(path.to_owned(), bytes.to_vec());
     }
 
     /// Returns the number of requests since the last call.
-    fn requests(&self) -> usize {
+    pub(super) fn requests(&self) -> usize {
         std::mem::take(&mut self.site.lock().unwrap().requests).len()
     }
 }
@@ -128,25 +128,25 @@ fn workspace(mirror: &str) -> Workspace {
     workspace
 }
 
-fn read(workspace: &Workspace, file: &str) -> String {
+pub(super) fn read(workspace: &Workspace, file: &str) -> String {
     fs::read_to_string(path(workspace, file)).unwrap()
 }
 
-fn edit(workspace: &Workspace, file: &str, from: &str, to: &str) {
+pub(super) fn edit(workspace: &Workspace, file: &str, from: &str, to: &str) {
     let text = read(workspace, file);
     assert!(text.contains(from), "{text}");
     fs::write(path(workspace, file), text.replace(from, to)).unwrap();
 }
 
 /// Leaves only what a teammate gets from Git and the state backend.
-fn forget_downloads(workspace: &Workspace) {
+pub(super) fn forget_downloads(workspace: &Workspace) {
     for dir in [".quorate", "../home/.cache"] {
         fs::remove_dir_all(path(workspace, dir)).unwrap();
     }
 }
 
 /// Asserts that an apply fails with one error that contains `reason`, and changes no host.
-fn assert_refused(workspace: &Workspace, line: &str, code: i32, reason: &str) {
+pub(super) fn assert_refused(workspace: &Workspace, line: &str, code: i32, reason: &str) {
     let printed = refused(workspace, line, code);
     let words: Vec<&str> = printed.split_whitespace().filter(|word| *word != "│").collect();
     assert!(words.join(" ").contains(reason), "{printed}");

@@ -7,6 +7,7 @@ pub mod file;
 pub mod files;
 pub mod keep_existing;
 pub mod kernel;
+mod kubernetes_packages;
 pub mod package;
 mod place;
 pub(crate) mod readiness;

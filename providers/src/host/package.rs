@@ -10,7 +10,7 @@
 //!
 //! Distributions usually start a service on installation. This resource starts and restarts
 //! nothing; `systemd_service` or `etcd_service` does so once the configuration is in place. Destroy
-//! keeps packages that were already installed.
+//! keeps packages that were already installed, and those of Kubernetes.
 //!
 //! A plan shows the available version only if the host has package lists, because `apt-get update`
 //! would change the host.
@@ -28,7 +28,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 
 use super::keep_existing::KeepExistingConfig;
-use super::{place, steps};
+use super::{kubernetes_packages, place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::lint::{self, Finding};
@@ -53,7 +53,8 @@ attributes! {
         computed held: Option<Vec<String>> [unordered()],
         /// The installed versions by package.
         computed installed: Option<BTreeMap<String, Given<Option<String>>>>,
-        /// The packages that this resource installed, and removes when it is destroyed.
+        /// The packages that this resource installed, and removes when it is destroyed. kubeadm,
+        /// kubectl and the kubelet stay.
         computed added: Option<Vec<String>> [bookkeeping()],
     }
 }
@@ -143,6 +144,12 @@ impl Resource for HostPackage {
         let present = seen.as_ref().map_or_else(BTreeMap::new, Packages::installed_versions);
         let keeps_existing =
             KeepExistingConfig::of(request.config).keep_existing_config() == Some(true);
+        // A replacement is planned again, with what its new host has.
+let replace = place::moved(request.prior, request.proposed);
+if !keeps_existing && replace.is_none() {
+            kubernetes_packages::check_no_downgrade(&wanted.host, &wanted.versions, &present)
+                .map_err(|error| Refusal::of(Names::<Packages>::versions, error))?;
+        }
         let stays = |name: &String| {
             keeps_existing && present.contains_key(name) || wanted.has(&present, name)
         };
@@ -172,7 +179,6 @@ impl Resource for HostPackage {
             holds = Some(installed.cloned().collect());
         }
         let steps = wanted.steps(holds, dropped, &missing);
-        let replace = place::moved(request.prior, &after);
         let unpinned = missing.into_iter().filter(|name| !wanted.versions.contains_key(*name));
         let planned = Planned { replace, ..Planned::new(after, steps) };
         Ok(with_available_versions(self, planned, unpinned, request.found))
@@ -294,7 +300,7 @@ fn with_available_versions<'n>(
 }
 
 /// True if an installed version matches a pin.
-fn matches_pin(pin: &str, version: &str) -> bool {
+pub(super) fn matches_pin(pin: &str, version: &str) -> bool {
     pin.strip_suffix('*').map_or(pin == version, |start| version.starts_with(start))
 }
 
@@ -303,7 +309,8 @@ fn set_hold(host: &Host, packages: Vec<String>, is_held: bool) -> Vec<Step> {
     Some(packages).filter(|packages| !packages.is_empty()).map(step).into_iter().collect()
 }
 
-fn uninstall(host: &Host, packages: Vec<String>) -> Vec<Step> {
+fn uninstall(host: &Host, mut packages: Vec<String>) -> Vec<Step> {
+packages.retain(|name| !kubernetes_packages::is_kept(name));
     let step = |packages| Step::on(host, Op::RemovePackages { packages });
     Some(packages).filter(|packages| !packages.is_empty()).map(step).into_iter().collect()
 }
