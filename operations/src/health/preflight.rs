@@ -19,6 +19,7 @@ use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::requirement::{Need, check, tools};
 use quorate_providers::host::{files, runtime};
 use quorate_providers::kube::release::DATA_DIR;
+use quorate_providers::kubeadm::binaries;
 use quorate_providers::kubeadm::upgrade_checks;
 use quorate_transport::path::parent;
 
@@ -189,7 +190,9 @@ fn stops_firewall(removals: &[&Step], host: &Host) -> bool {
 /// Returns what a step needs, and names the input of a built-in module that sets its path.
 fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
     let block = BuiltinBlock::of(object.addr);
+    let is_kubernetes = block == Some(BuiltinBlock::KubernetesRelease) || binaries::writes_unit(op);
     let input = match block {
+        _ if is_kubernetes => "binaries of your own instead of `kubernetes_version`".to_owned(),
         _ if is_member(object) && matches!(op, Op::MakeDir { .. }) => "`data_dir`".to_owned(),
         Some(BuiltinBlock::Release) => "`install_dir`".to_owned(),
         Some(BuiltinBlock::CustomBinary) => "`binaries_dir`".to_owned(),

@@ -145,8 +145,8 @@ impl Resource for HostPackage {
         let keeps_existing =
             KeepExistingConfig::of(request.config).keep_existing_config() == Some(true);
         // A replacement is planned again, with what its new host has.
-let replace = place::moved(request.prior, request.proposed);
-if !keeps_existing && replace.is_none() {
+        let replace = place::moved(request.prior, request.proposed);
+        if !keeps_existing && replace.is_none() {
             kubernetes_packages::check_no_downgrade(&wanted.host, &wanted.versions, &present)
                 .map_err(|error| Refusal::of(Names::<Packages>::versions, error))?;
         }
@@ -310,7 +310,7 @@ fn set_hold(host: &Host, packages: Vec<String>, is_held: bool) -> Vec<Step> {
 }
 
 fn uninstall(host: &Host, mut packages: Vec<String>) -> Vec<Step> {
-packages.retain(|name| !kubernetes_packages::is_kept(name));
+    packages.retain(|name| !kubernetes_packages::is_kept(name));
     let step = |packages| Step::on(host, Op::RemovePackages { packages });
     Some(packages).filter(|packages| !packages.is_empty()).map(step).into_iter().collect()
 }

@@ -2,6 +2,7 @@
 
 mod api_client;
 pub mod api_servers;
+mod backup;
 pub mod binaries;
 mod ca_key;
 pub mod certificates;

@@ -17,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::api_client;
+use super::binaries::Binary;
 use super::component::Component;
 use super::node::{self, KUBELET, MANIFEST};
 use super::node_config::ReadingRequest;
@@ -89,6 +90,11 @@ impl Stop {
                 // Without kubeadm's answer, the files of the next manifest are unknown.
                 let generated = next.containers.remove(component.name());
                 containers.insert(*component, generated.unwrap_or_default());
+            }
+            // The change brings its own binary and unit, so it repairs those that are missing.
+            if change.written.contains(&Binary::Kubelet.active()) {
+                needs
+                    .retain(|(_, need)| !matches!(need.requirement, UnitCommand(_) | UnitLoads(_)));
             }
             if next.changes_start_of_kubelet {
                 needs.retain(|(_, need)| !matches!(need.requirement, KubeletStarts(_)));

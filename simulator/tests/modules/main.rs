@@ -20,6 +20,7 @@ mod fresh_hosts;
 mod hosts;
 mod inputs;
 mod kubeadm;
+mod kubernetes_binaries;
 mod kubernetes_health;
 mod latency;
 mod layouts;

@@ -2,9 +2,8 @@
 
 use quorate_engine::addr::quoted;
 use quorate_engine::plan::Plan;
-use quorate_providers::tls::crl::Serial;
-
 use quorate_providers::builtin_block::BuiltinBlock;
+use quorate_providers::tls::crl::Serial;
 
 use super::Access;
 use super::AccessKind::{self, *};
@@ -105,8 +104,16 @@ fn with_direction(comparison: &Comparison<'_>, setting: &Setting) -> Option<Acce
         "image" | "binary" | "binary_sha256" | "binaries_dir" if is_set => {
             Access::grant(Software, format!("Other code runs with access to all data, {setting}"))
         }
-        "source" if comparison.is_generated && is_set && BuiltinBlock::of(&comparison.object.addr) == Some(BuiltinBlock::KubernetesRelease) => {
-            Access::grant(Software, format!("The binaries of Kubernetes come from another {setting}"))
+        "source"
+            if comparison.is_generated
+                && is_set
+                && BuiltinBlock::of(&comparison.object.addr)
+                    == Some(BuiltinBlock::KubernetesRelease) =>
+        {
+            Access::grant(
+                Software,
+                format!("The binaries of Kubernetes come from another {setting}"),
+            )
         }
         "source" if comparison.is_generated && is_set => {
             Access::grant(Software, format!("etcd's binaries come from another {setting}"))

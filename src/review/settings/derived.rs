@@ -60,6 +60,13 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         // `access::hosts` names each new host, member and node.
         (_, "host") => comparison.is_new(),
         ("etcd_cluster", "members") | ("kubeadm_join", "cluster" | "node_name") => true,
+        // The line for the version covers these, and the staged files name their source. A new node
+        // may have another architecture.
+        ("kubeadm_node", "binary_checksums") => {
+            let [old, new] = [comparison.old(), comparison.after()]
+                .map(|side| text(side?, "kubernetes_version"));
+            comparison.is_new() || old != new
+        }
         ("kubeadm_node", "other_api_servers") => true,
         (_, "nodes" | "control_planes") => {
             setting.old.is_none() || setting.new.is_none() || !is_node_address(setting)

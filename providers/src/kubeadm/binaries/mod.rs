@@ -108,3 +108,9 @@ pub fn is_activation(step: &Step) -> bool {
     let Op::Run { argv, .. } = &step.op else { return false };
     matches!(&argv[..], [command, _, path] if command == "mv" && *path == Binary::Kubelet.active())
 }
+
+/// Returns true if an operation writes the kubelet's unit or its drop-in.
+pub fn writes_unit(op: &Op) -> bool {
+    let Op::WriteFile { path, .. } = op else { return false };
+    UNIT_FILES.iter().any(|(unit_file, _)| unit_file == path)
+}

@@ -1,7 +1,6 @@
 //! Gives the changes of a plan their [turns](super::turn): restarts of a container runtime or a
 //! kubelet, upgrades, and removals of nodes.
 
-mod backup;
 mod preparation;
 mod removal;
 mod service;

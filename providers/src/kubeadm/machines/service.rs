@@ -13,10 +13,11 @@ use quorate_engine::world::{
     Host, Op, Query, Reply, Requirement, StartRequirement, Step, UnitVerb,
 };
 
-use super::{Planner, Rank, backup, is_on, kind, restarted_program};
+use super::{Planner, Rank, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::steps;
 use crate::kube::kubelet::MANIFESTS_DIR;
+use crate::kubeadm::backup::Backups;
 use crate::kubeadm::declared::Declared;
 use crate::kubeadm::health::Part;
 use crate::kubeadm::node::command;
@@ -72,7 +73,9 @@ impl<'a> Planner<'a> {
         if has_worked && !paths.is_empty() {
             protection.rollback = Some(rollback(&host, &paths, &planned.steps, &protection.checks));
         }
-        protection.cleanup.extend(paths.iter().map(|path| backup::discard(&host, path)));
+        protection
+            .cleanup
+            .extend(paths.iter().map(|path| Backups::OF_SERVICES.discard(&host, path)));
         disruption.objects.push(service.addr.clone());
         disruption.objects.extend(files.iter().map(|file| file.addr.clone()));
         let mut inputs: Vec<Job> =
@@ -111,12 +114,13 @@ impl<'a> Planner<'a> {
             dropin::paths(before).chain(dropin::paths(&planned.after)).collect();
         let mut protection = Protection {
             position: planned.steps.iter().take_while(|step| is_gate(step)).count(),
-            cleanup: paths.iter().map(|path| backup::discard(&host, path)).collect(),
+            cleanup: paths.iter().map(|path| Backups::OF_SERVICES.discard(&host, path)).collect(),
             rollback: Some(rollback(&host, &paths, &planned.steps, &[])),
             ..Protection::default()
         };
         if replaces_working_files {
-            protection.before = paths.iter().map(|path| backup::keep(&host, path)).collect();
+            protection.before =
+                paths.iter().map(|path| Backups::OF_SERVICES.keep(&host, path)).collect();
         }
         self.result.protections.push((job, protection));
     }
@@ -150,8 +154,10 @@ impl<'a> Planner<'a> {
         let mut jobs = Vec::new();
         for (job, steps) in destroy.into_iter().chain(apply) {
             if steps.iter().any(|step| step.host.as_ref() == Some(host)) {
-                let before =
-                    paths_on(file, host).iter().map(|path| backup::keep(host, path)).collect();
+                let before = paths_on(file, host)
+                    .iter()
+                    .map(|path| Backups::OF_SERVICES.keep(host, path))
+                    .collect();
                 self.result.protections.push((job, Protection { before, ..Protection::default() }));
                 jobs.push(job);
             }
@@ -226,7 +232,8 @@ fn is_gate(step: &Step) -> bool {
 
 /// Returns the steps that restore the files, and then repeat the restart and its waits.
 fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step]) -> Vec<Step> {
-    let mut steps: Vec<Step> = paths.iter().map(|path| backup::restore(host, path)).collect();
+    let mut steps: Vec<Step> =
+        paths.iter().map(|path| Backups::OF_SERVICES.restore(host, path)).collect();
     for step in change.iter().skip_while(|step| is_gate(step)).chain(checks) {
         match &step.op {
             Op::Unit { name, verb: UnitVerb::Restart } => {
@@ -238,7 +245,7 @@ fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step
             _ => {}
         }
     }
-    steps.extend(paths.iter().map(|path| backup::discard(host, path)));
+    steps.extend(paths.iter().map(|path| Backups::OF_SERVICES.discard(host, path)));
     steps
 }
 

@@ -48,6 +48,7 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
         lacks_ca_key: has_api_server && !reading.has_ca_key,
         unfinished: reading.unfinished.clone(),
         upgrade: reading.progress(),
+        installed: Some(reading.installed.clone()),
         rejection,
         obstacle: None,
         effect: Effect::FULL,

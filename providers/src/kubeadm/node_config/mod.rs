@@ -12,6 +12,7 @@
 pub(super) mod acceptance;
 mod drift;
 mod effect;
+mod installation;
 mod other_pods;
 mod plan;
 mod reading;
@@ -37,7 +38,7 @@ use self::upgrade::progress::Progress;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
 use crate::attrs::host::ManagedHost;
-use crate::attrs::typed::{Names, attributes, record};
+use crate::attrs::typed::{Given, Names, attributes, record};
 use crate::{attrs, import_id, rules};
 
 pub(super) use self::reading::{ANY_ADDRESS, ANY_SOCKET, ReadingRequest};
@@ -71,6 +72,7 @@ record! {
     /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
     /// - `unfinished`: the names of the programs that an interrupted run was changing.
     /// - `upgrade`: how far an upgrade has come.
+    /// - `installed`: the digests of its files at the paths of Quorate's binaries and unit.
     /// - `rejection`: kubeadm's error about the configured settings.
     /// - `obstacle`: why kubeadm must not regenerate its files.
     /// - `effect`: what would keep the settings from taking effect.
@@ -81,6 +83,7 @@ record! {
         lacks_ca_key: bool,
         unfinished: Vec<String>,
         upgrade: Progress,
+        installed: Option<installation::Digests>,
         rejection: Option<String>,
         obstacle: Option<String>,
         effect: Effect,
@@ -96,6 +99,7 @@ impl Condition {
         lacks_ca_key: false,
         unfinished: Vec::new(),
         upgrade: Progress::NONE,
+        installed: None,
         rejection: None,
         obstacle: None,
         effect: Effect::FULL,
@@ -118,6 +122,9 @@ attributes! {
         optional endpoints: Vec<String> = [],
         /// The Kubernetes version, whose binaries must be staged. A node that is behind is upgraded.
         optional kubernetes_version: Option<String> = None,
+        /// The `checksums` of that version's `data.kubernetes_release`. A node that has other
+        /// binaries of the version, such as those of packages, gets the staged ones.
+        optional binary_checksums: Given<Option<BTreeMap<String, String>>> = None,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
         optional cri_socket: Option<String> = None,
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.

@@ -11,7 +11,7 @@ use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
 use super::reading::KUBELET;
 use super::steps::{Procedure, Work};
 use super::upgrade::{self, NodeVersions, is_behind};
-use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, other_pods, waits};
+use super::{Condition, NodeAttrs, RENEW_ONLY, Running, SCHEMA, installation, other_pods, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files;
@@ -120,7 +120,13 @@ impl Case<'_> {
             }
             planned.warnings.extend(self.unchecked_warning());
             planned.warnings.extend(self.encryption_warning(running));
+            planned.warnings.extend(installation::override_warning(self.request, &self.condition));
             self.add_drift(&mut work, &mut notes);
+            if let Some(version) = installation::needed(self.request, running, &self.condition) {
+                let name = &self.node.node_name;
+                notes.push(format!("install Quorate's Kubernetes {version} on {name}"));
+                work.install(version);
+            }
         }
         // Moving a manifest back would start an API server that must stay stopped.
         if self.condition.is_stopped {

@@ -11,6 +11,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::installation::{self, Digests};
 use super::other_pods::{self, OtherPods};
 use super::upgrade::addons;
 use super::upgrade::progress::{Progress, UpgradeReading};
@@ -82,6 +83,8 @@ pub(super) struct Reading {
     pub config_maps: Option<Settings>,
     /// The SHA-256 of the declared files that exist, by path.
     pub files: BTreeMap<String, String>,
+    /// The same for the [`installation::files`].
+    pub installed: Digests,
     /// The alternative names in the API server's certificate, such as `DNS:kubernetes`.
     pub alt_names: Vec<String>,
     expire_at: Option<i64>,
@@ -335,7 +338,7 @@ impl Reading {
         self.next_documents()?.containers.get(Component::ApiServer.name())
     }
 
-    /// Adds what the processes and the other static pods make of the node's files.
+    /// Adds what the processes and the other static pods make of the node's files, and its binaries.
     async fn add_effects(
         &mut self,
         caller: &Caller,
@@ -346,10 +349,11 @@ impl Reading {
         let expected = Expected { programs, kubelet_settings };
         let mut files = certificates::renewed_paths();
         files.extend(settings.recorded.files.keys().chain(settings.wanted.files.keys()).cloned());
-        (self.outdated, self.overridden, self.other_pods) = tokio::try_join!(
+        (self.outdated, self.overridden, self.other_pods, self.installed) = tokio::try_join!(
             expected.compare(caller),
             in_effect::overridden(caller, &expected.kubelet_settings),
             other_pods::read(caller, files),
+            digests_of(caller, installation::files()),
         )?;
         Ok(())
     }
@@ -456,13 +460,16 @@ async fn digests(
     caller: &Caller,
     settings: &Versions<Declared>,
 ) -> Result<BTreeMap<String, String>, WorldError> {
-    let paths: Vec<&String> =
-        settings.recorded.files.keys().chain(settings.wanted.files.keys()).collect();
+    let paths = settings.recorded.files.keys().chain(settings.wanted.files.keys());
+    digests_of(caller, paths.cloned().collect()).await
+}
+
+async fn digests_of(caller: &Caller, paths: Vec<String>) -> Result<Digests, WorldError> {
     let replies = ask(caller, paths.iter().map(|path| metadata(path)).collect()).await?;
     let mut digests = BTreeMap::new();
     for (path, reply) in paths.into_iter().zip(replies) {
         if let Reply::File(file) = reply {
-            digests.insert(path.clone(), file.sha256);
+            digests.insert(path, file.sha256);
         }
     }
     Ok(digests)

@@ -19,10 +19,10 @@ use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 use super::reading::{ReadingRequest, Versions};
 use super::upgrade::progress::{self, Stage};
 use super::waits::{self, OnCrash};
-use super::{NodeAttrs, Running};
+use super::{NodeAttrs, Running, installation};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
-use crate::kubeadm::binaries::Binary;
+use crate::kubeadm::binaries::{self, Binary};
 use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
@@ -49,6 +49,8 @@ pub(super) struct Work {
     /// True if the ConfigMaps are uploaded. A worker ignores it.
     pub uploads: bool,
     abandons_upgrade: bool,
+    /// The version whose staged binaries become the active ones.
+    installs: Option<String>,
     downloads_kubelet_config: bool,
     pub restarts_kubelet: bool,
     /// True if an interrupted run may have changed any of the node's certificates and files.
@@ -75,6 +77,11 @@ impl Work {
             self.regenerate(component);
         }
         self.reconfigure_kubelet();
+    }
+
+    pub fn install(&mut self, version: String) {
+        self.installs = Some(version);
+        self.restarts_kubelet = true;
     }
 
     pub fn reissue_serving_certificate(&mut self) {
@@ -148,7 +155,11 @@ impl Procedure<'_> {
             let backup = self.backup(&manifest);
             steps.push(node::command(host, &["cp", "--preserve", &manifest, &backup]));
         }
+        if self.work.installs.is_some() {
+            steps.extend(installation::back_up(host));
+        }
         let first_change = steps.len();
+        steps.extend(binaries::activate(host, self.work.installs.as_deref()));
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
             let download = ["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
@@ -189,6 +200,9 @@ impl Procedure<'_> {
             work.files.iter().cloned().partition(|path| self.wanted.files.contains_key(path));
         if work.reissues {
             written.extend(SERVING_PAIR.map(str::to_owned));
+        }
+        if work.installs.is_some() {
+            written.extend(installation::files());
         }
         // An interrupted rollback may have removed a file that only the next one puts back.
         if work.is_resumed {
@@ -305,6 +319,9 @@ impl Procedure<'_> {
         if self.work.renews && self.have_certificates_expired() {
             steps.extend(self.write_config(self.recorded)?);
             steps.push(self.kubeadm(&["certs", "renew", "all"]));
+        }
+        if self.work.installs.is_some() {
+            steps.extend(installation::restore(host));
         }
         // The kubelet goes first, because it runs the components.
         if self.work.restarts_kubelet {

@@ -7,7 +7,7 @@
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{Host, Step};
 
-use crate::kubeadm::node::command;
+use crate::kubeadm::node::{CHANGE_DIR, command};
 
 const BACK_UP: &str = "[ -d \"$2\" ] || { rm -rf \"$2.new\" && mkdir -m 700 \"$2.new\" && \
     { [ ! -e \"$1\" ] || cp -a \"$1\" \"$2.new/file\"; } && mv -T \"$2.new\" \"$2\"; }";
@@ -15,23 +15,32 @@ const RESTORE: &str = "if [ -e \"$2/file\" ] || [ -L \"$2/file\" ]; \
     then cp -aT --remove-destination \"$2/file\" \"$1\"; \
     elif [ -d \"$2\" ]; then rm -f \"$1\"; fi";
 
-/// Backs up a file. An existing backup stays, because the file may be that of an interrupted run.
-pub(super) fn keep(host: &Host, path: &str) -> Step {
-    command(host, &["sh", "-c", BACK_UP, "back-up", path, &directory(path)])
-}
+/// A directory that contains backups.
+pub(super) struct Backups(&'static str);
 
-/// Restores a file, if it has a backup.
-pub(super) fn restore(host: &Host, path: &str) -> Step {
-    command(host, &["sh", "-c", RESTORE, "restore", path, &directory(path)])
-}
+impl Backups {
+    pub const OF_SERVICES: Backups = Backups("/var/lib");
+    /// These are deleted when the change ends, with its other files.
+    pub const OF_NODE_CHANGE: Backups = Backups(CHANGE_DIR);
 
-/// Deletes the backup of a file.
-pub(super) fn discard(host: &Host, path: &str) -> Step {
-    command(host, &["rm", "-rf", &directory(path)])
-}
+    /// Backs up a file. An existing backup stays, because an interrupted run may have changed it.
+    pub fn keep(&self, host: &Host, path: &str) -> Step {
+        command(host, &["sh", "-c", BACK_UP, "back-up", path, &self.directory(path)])
+    }
 
-fn directory(path: &str) -> String {
-    format!("/var/lib/quorate-previous-{}", &sha256_hex(path.as_bytes())[..12])
+    /// Restores a file, if it has a backup.
+    pub fn restore(&self, host: &Host, path: &str) -> Step {
+        command(host, &["sh", "-c", RESTORE, "restore", path, &self.directory(path)])
+    }
+
+    /// Deletes the backup of a file.
+    pub fn discard(&self, host: &Host, path: &str) -> Step {
+        command(host, &["rm", "-rf", &self.directory(path)])
+    }
+
+    fn directory(&self, path: &str) -> String {
+        format!("{}/quorate-previous-{}", self.0, &sha256_hex(path.as_bytes())[..12])
+    }
 }
 
 #[cfg(test)]
