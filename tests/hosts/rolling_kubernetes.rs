@@ -1,5 +1,6 @@
 //! Reboots, restarts, runtime changes and removals, while a workload keeps serving.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::serving_cluster::ServingCluster;
@@ -163,6 +164,38 @@ fn removal_respects_the_budget_and_leaves_no_pod(cluster: &ServingCluster) {
     cluster.workspace.run(&APPLY).expect_exit(0);
 }
 
+/// Follows "Switch from packages" in `docs/kubernetes-releases.md`, and returns to them.
+fn nodes_move_from_packages_to_a_release(cluster: &ServingCluster) {
+    const RUNNING: &str = "readlink /proc/$(systemctl show -p MainPID --value kubelet)/exe";
+    const PUBLISH: &str = r#"mkdir -p "$1/v$2/bin/linux/$(dpkg --print-architecture)" && cd "$_"
+        ln -sf "$("$0" node "$2")"/usr/bin/kube{adm,let} "$("$0" control-plane "$2")/kubectl" .
+        for name in kube{adm,let,ctl}; do sha256sum $name > $name.sha256; done"#;
+    let version = lab::env("LAB_KUBERNETES");
+    let mirror = format!("{}/kubernetes-mirror", lab::env("LAB_DIR"));
+    let builds = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/kubernetes");
+    let published = Command::new("bash").args(["-ec", PUBLISH, builds, &mirror, &version]).status();
+    assert!(published.unwrap().success());
+    let next = "  control_plane_endpoint";
+    let inputs = format!("  kubernetes_version = {version:?}\n  kubernetes_mirror = {mirror:?}\n");
+    cluster.workspace.edit(next, &(inputs + next));
+    cluster.workspace.run(&["init"]).expect_exit(0);
+    judge::keeps_serving(|| drop(cluster.workspace.run(&APPLY).expect_exit(0)));
+    assert_eq!(on_each(&NODES, RUNNING), ["/usr/local/bin/kubelet"; 4]);
+
+    // The repair restarts the kubelet, which must not depend on the package's files.
+    lab::on("h7", "mv /usr/bin/kubelet /usr/bin/kubeadm /root && rm /usr/local/bin/kubelet");
+    cluster.workspace.run(&APPLY).expect_exit(0);
+    assert_eq!(on_each(&["h7"], RUNNING), ["/usr/local/bin/kubelet"]);
+    cluster.workspace.run(&PLAN).expect_exit(0);
+    lab::on("h7", "mv /root/kubelet /root/kubeadm /usr/bin");
+
+    cluster.reset_configuration();
+    cluster.workspace.run(&APPLY).expect_exit(0);
+    let to_packages = "cd /usr/local && rm -r bin/kube??? lib/systemd/system/kubelet.service* &&
+        systemctl daemon-reload && systemctl reenable kubelet && systemctl restart kubelet";
+    on_each(&NODES, to_packages);
+}
+
 mod slow {
     use super::*;
 
@@ -175,6 +208,7 @@ mod slow {
             ("patch", reboot_patches_every_machine),
             ("killed reboot", killed_reboot_is_resumed),
             ("restart", restart_replaces_the_components_of_one_node),
+            ("packages", nodes_move_from_packages_to_a_release),
             ("removal", removal_respects_the_budget_and_leaves_no_pod),
         ]);
     }
