@@ -34,6 +34,18 @@ pub fn edit(dir: &Path, module: &str, fragment: &str) {
     fs::write(path, body.to_string()).unwrap();
 }
 
+/// Removes inputs from a module block.
+pub fn unset(dir: &Path, module: &str, inputs: &[&str]) {
+    let path = dir.join("main.hcl");
+    let mut body: Body = fs::read_to_string(&path).unwrap().parse().unwrap();
+    let block = body.get_blocks_mut("module").find(|block| block.has_exact_labels(&[module]));
+    let block = block.unwrap();
+    for input in inputs {
+        block.body.remove_attribute(input);
+    }
+    fs::write(path, body.to_string()).unwrap();
+}
+
 fn is_same(one: &Block, other: &Block) -> bool {
     let labels: Vec<&str> = other.labels.iter().map(|label| label.as_str()).collect();
     one.has_ident(other.ident.as_str()) && one.is_labeled() && one.has_exact_labels(&labels)

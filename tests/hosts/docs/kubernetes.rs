@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use super::configuration;
 use super::everyday::THREE;
 use super::reader::{Hosts, Reader, assert_contains, script};
 use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
@@ -15,6 +16,30 @@ pub(super) fn lab_inputs() -> &'static str {
             kubelet_configuration = { failCgroupV1 = false }"#;
     }
     ""
+}
+
+/// Runs an `init` with nodes, and removes from its result what these procedures do by hand: the
+/// preparation, the binaries, the encryption and the settings. `SharedCluster` keeps all of that.
+pub(super) fn init_for_prepared_nodes(
+    reader: &mut Reader,
+    init: impl FnOnce(&mut Reader) -> String,
+) {
+    let version = lab::env("LAB_KUBERNETES");
+    let mirror = script("downloads", &["binaries", &version]);
+    let options = format!("-kubernetes-version={version} -kubernetes-mirror={}", mirror.trim());
+    reader.run(&format!("export QUORATE_CLI_ARGS_init='{options}'"));
+    init(reader);
+    reader.run("unset QUORATE_CLI_ARGS_init");
+    reader.configure("preparation", "hosts = {}");
+    let inputs = [
+        "kubernetes_version",
+        "kubernetes_mirror",
+        "encryption_keys",
+        "files",
+        "kubelet_configuration",
+        "cluster_configuration",
+    ];
+    configuration::unset(&reader.terminal.dir(), "kubernetes", &inputs);
 }
 
 /// Returns the flag that kubeadm needs in the lab, when a test runs it.
@@ -96,7 +121,9 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     }
     install_kubectl(&reader);
     let balancer = Balancer::before(&["h4", "h5"]);
-    reader.step("kubernetes.md#create-a-cluster-with-external-etcd");
+    init_for_prepared_nodes(&mut reader, |reader| {
+        reader.step("kubernetes.md#create-a-cluster-with-external-etcd")
+    });
     reader.configure("kubernetes", &format!("{}\n{inputs}", lab_inputs()));
     tolerate_cgroup_v1(&reader);
     // On a busy machine, a node can miss the deadline of the report that ends the apply.

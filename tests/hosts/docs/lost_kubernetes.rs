@@ -4,7 +4,8 @@ use std::time::Instant;
 
 use super::everyday::THREE;
 use super::kubernetes::{
-    create, install_kubectl, lab_inputs, upgrade_control_plane, wait_for_kube_proxy, wait_for_nodes,
+    create, init_for_prepared_nodes, install_kubectl, lab_inputs, upgrade_control_plane,
+    wait_for_kube_proxy, wait_for_nodes,
 };
 use super::reader::{Hosts, Reader, assert_contains};
 use crate::external_etcd::Balancer;
@@ -82,12 +83,13 @@ mod slow {
         let mut reader = Reader::new(Hosts::WithKubelet, &addresses);
         lab::lab(&["kubernetes", "h4"]);
         install_kubectl(&reader);
-        reader.run(&format!(
+        let init = format!(
             "mkdir prod; cd prod; quorate init -etcd-mirror={} infra0=ops@10.77.0.11 \
              infra1=ops@10.77.0.12 infra2=ops@10.77.0.13 -node cp0=ops@10.77.0.14 \
              -control-plane-endpoint=10.77.0.14:6443",
             lab::mirror()
-        ));
+        );
+        init_for_prepared_nodes(&mut reader, |reader| reader.run(&init));
         reader.configure("kubernetes", &format!("{}\n{FAST_RESTARTS}", lab_inputs()));
         reader.run("quorate apply; quorate kubernetes kubeconfig ~/.kube/config");
         reader.run("kubectl create secret generic app --from-literal=password=hidden");

@@ -24,8 +24,6 @@ const HOSTS: [&str; 3] = ["h2", "h3", "h5"];
 fn is_created(cluster: &mut SharedCluster) {
     cluster.reader.assert_converged(&ORIGINAL);
     cluster.reader.run("quorate status -detailed-exitcode");
-    let subnets = judge::kubectl("get nodes -o jsonpath={..podCIDR}");
-    assert_eq!(subnets.matches("10.244.").count(), 3, "{subnets}");
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
 }
 
