@@ -24,10 +24,9 @@ pub fn has_new_kubernetes() -> bool {
     minor >= 35
 }
 
-/// Returns the version from which `kubeadm upgrade` leads to the lab's. The lab builds only one new
-/// release, so that one is upgraded to itself.
+/// Returns the version from which the tests upgrade to the lab's.
 pub fn kubernetes_before_upgrade() -> String {
-    if has_new_kubernetes() { env("LAB_KUBERNETES") } else { "1.33.4".to_owned() }
+    std::env::var("LAB_PREVIOUS_KUBERNETES").unwrap_or_else(|_| "1.33.4".to_owned())
 }
 
 /// Runs a lab command and asserts that it succeeds.

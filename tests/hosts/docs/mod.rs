@@ -29,3 +29,4 @@ mod screens;
 mod shared_cluster;
 mod terminal;
 mod virtual_ip_kubernetes;
+mod upgraded_kubernetes;
