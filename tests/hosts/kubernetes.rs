@@ -263,9 +263,12 @@ mod slow {
         assert_eq!(manifests(), upgraded);
         workspace.run(&PLAN).expect_exit(0);
 
-        workspace.edit("  nodes ", "  kubernetes_version = \"1.35.0\"\n  nodes ");
-        let warned = workspace.run(&PLAN).expect_exit(2).err;
-        assert!(warned.contains("Kubernetes is not upgraded"), "{warned}");
+        let mirror = lab::kubernetes_mirror("1.33.4");
+        let outdated = format!("kubernetes_version = \"1.33.4\"\nkubernetes_mirror = {mirror:?}\n");
+        workspace.edit("  nodes ", &format!("{outdated}  nodes "));
+        let refused = workspace.run(&PLAN).expect_exit(1).err;
+        assert!(refused.contains("kubernetes_version = \"1.34.3\""), "{refused}");
+        workspace.edit(&outdated, "");
 
         let manual = "    - --audit-log-maxage=7";
         let edit =

@@ -144,6 +144,14 @@ pub fn mirror() -> &'static str {
     &MIRROR
 }
 
+/// Returns the cached `kubernetes_mirror` that has this release.
+pub fn kubernetes_mirror(version: &str) -> String {
+    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/downloads");
+    let output = Command::new(script).args(["binaries", version]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).unwrap().trim().to_owned()
+}
+
 /// Lists the paths that a cluster uses on a host, except etcd's periodic Raft snapshots.
 pub fn files(host: &str) -> Vec<String> {
     const PLACES: &str = "/etc/kubernetes /var/lib/etcd /etc/systemd/system \

@@ -25,8 +25,8 @@ pub(super) fn init_for_prepared_nodes(
     init: impl FnOnce(&mut Reader) -> String,
 ) {
     let version = lab::env("LAB_KUBERNETES");
-    let mirror = script("downloads", &["binaries", &version]);
-    let options = format!("-kubernetes-version={version} -kubernetes-mirror={}", mirror.trim());
+    let mirror = lab::kubernetes_mirror(&version);
+    let options = format!("-kubernetes-version={version} -kubernetes-mirror={mirror}");
     reader.run(&format!("export QUORATE_CLI_ARGS_init='{options}'"));
     init(reader);
     reader.run("unset QUORATE_CLI_ARGS_init");

@@ -64,7 +64,7 @@ impl Apply {
         let image = format!("{component}:v{}", new_version());
         self.run_until(|_| {
             let is_new = fs::read_to_string(&manifest).is_ok_and(|text| text.contains(&image));
-            is_new && lab::succeeds_on(host, "pgrep -f 'kubeadm [u]pgrade'")
+            is_new && lab::succeeds_on(host, "pidof kubeadm")
         });
     }
 
