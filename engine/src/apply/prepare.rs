@@ -11,6 +11,7 @@ use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Configured;
 use crate::plan::Change;
 use crate::provider::{Planned, RealizeRequest, Resource};
+use crate::state::OpenError;
 use crate::value::Value;
 
 impl Coordinator<'_> {
@@ -65,11 +66,30 @@ impl Coordinator<'_> {
         }
     }
 
+    /// Decrypts the secrets in a `recorded` configuration, which a plan leaves unknown. Without
+    /// them, the object could not be stored again.
+    fn with_secrets(&self, index: usize, recorded: &Configured) -> Result<Configured, Diagnostic> {
+        if !recorded.typed.has_sensitive() {
+            return Ok(recorded.clone());
+        }
+        let addr = &self.plan.objects[index].addr;
+        let resource = self.run.inputs.registry.find_resource(&addr.block.kind);
+        let stored = self.state.state().objects.get(addr);
+        let (resource, stored) = resource.zip(stored).ok_or_else(|| missing_type(addr))?;
+        match stored.record.opened(resource.schema().ty(), &|sealed| self.run.env.unseal(sealed)) {
+            Ok(typed) => Ok(Configured { typed, ..recorded.clone() }),
+            Err(OpenError::Decrypt(error)) => Err(*error),
+            Err(error) => {
+                Err(Diagnostic::error("Invalid object in the state", format!("{addr}: {error}.")))
+            }
+        }
+    }
+
     /// Evaluates an object's configuration again, now that its dependencies have been applied. An
     /// object that was planned from the state alone keeps its recorded configuration.
     fn configured(&self, index: usize) -> Result<Configured, Diagnostic> {
         if let Some(recorded) = &self.sources[index].recorded {
-            return Ok(recorded.clone());
+            return self.with_secrets(index, recorded);
         }
         let addr = &self.plan.objects[index].addr;
         let instance = self.sources[index].instance.ok_or_else(|| missing_type(addr))?;
