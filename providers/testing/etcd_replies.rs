@@ -24,7 +24,7 @@ impl Header {
 
     /// Returns the response to a read.
     pub fn reply(&self) -> Reply {
-        reply(&pb::RangeResponse { header: self.encode(), count: 0 })
+        reply(&pb::RangeResponse { header: self.encode(), ..Default::default() })
     }
 
     fn encode(&self) -> Option<pb::ResponseHeader> {

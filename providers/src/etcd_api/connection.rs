@@ -76,7 +76,7 @@ impl Session<'_> {
         if Denial::of(&reply).is_none() {
             return Ok(Ok((connection, reply)));
         }
-        // Quorate reads only to check for quorum, which a denial also proves.
+        // A read checks for quorum, which a denial also proves, or acts as an API server.
         if matches!(rpc, Rpc::Range(_)) {
             return Ok(Ok((connection, reply)));
         }

@@ -18,6 +18,7 @@ mod response;
 mod rpc;
 pub(crate) mod safeguard;
 pub mod tool;
+mod values;
 pub mod view;
 
 pub use self::denial::Denial;

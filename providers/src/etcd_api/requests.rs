@@ -211,9 +211,12 @@ impl Call {
         Ok(match self {
             Call::Status => Rpc::Status,
             // The key that `etcdctl endpoint health` reads.
-            Call::Health => Rpc::Range(pb::RangeRequest { key: b"health".into() }),
+            Call::Health => {
+                Rpc::Range(pb::RangeRequest { key: b"health".into(), ..Default::default() })
+            }
             Call::KubeadmConfig => Rpc::Range(pb::RangeRequest {
                 key: b"/registry/configmaps/kube-system/kubeadm-config".into(),
+                ..Default::default()
             }),
             Call::Members => Rpc::MemberList(pb::MemberListRequest { linearizable: true }),
             Call::LocalMembers => Rpc::MemberList(pb::MemberListRequest { linearizable: false }),
@@ -303,13 +306,20 @@ pub fn members(reply: Option<&Reply>) -> Result<MemberList, String> {
 pub fn health(reply: Option<&Reply>) -> Result<(), String> {
     match reply.and_then(Rejection::of) {
         Some(Rejection::Denied(_) | Rejection::Learner) => Ok(()),
-        _ => Header::of(read::<pb::RangeResponse>(reply)?.header).map(|_| ()),
+        _ => Header::of(read::<AnyResponse>(reply)?.header).map(|_| ()),
     }
+}
+
+/// A response of any type, without its other fields.
+#[derive(Message)]
+struct AnyResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<pb::ResponseHeader>,
 }
 
 /// Returns the header of a successful response, which is the first field of every response.
 pub(crate) fn header(reply: Option<&Reply>) -> Option<Header> {
-    Header::of(read::<pb::RangeResponse>(reply).ok()?.header).ok()
+    Header::of(read::<AnyResponse>(reply).ok()?.header).ok()
 }
 
 /// Classifies a reply that a parser in this module has not accepted.
@@ -335,7 +345,7 @@ pub fn success_body(reply: &Reply) -> Result<&[u8], String> {
     }
 }
 
-fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
+pub(super) fn read<T: Message + Default>(reply: Option<&Reply>) -> Result<T, String> {
     let Some(reply) = reply.filter(|reply| **reply != Reply::Absent) else {
         return Err("is unreachable".to_owned());
     };
