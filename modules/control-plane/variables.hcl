@@ -115,7 +115,13 @@ variable "kubelet_configuration" {
 variable "files" {
   type        = map(string)
   default     = {}
-  description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. The contents are stored in plaintext."
+  description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. A content is stored in plaintext, unless it is sensitive."
+}
+
+variable "encryption_keys" {
+  type        = list(string)
+  default     = []
+  description = "The names of the keys that encrypt Secrets in etcd, such as [\"key1\"]. Quorate generates and seals a key for each new name. The first key encrypts, and all of them decrypt. The name identity stands for plaintext."
 }
 
 variable "ignore_preflight_errors" {

@@ -790,7 +790,7 @@ impl Machine for Fake {
             return Some(Err(self.unreachable()));
         }
         // The real client answers it, because it only combines other queries.
-        let combining = ["Health", "InEffect", "NodeConfig", "Nodes", "Startup"];
+        let combining = ["Encryption", "Health", "InEffect", "NodeConfig", "Nodes", "Startup"];
         if let Query::Api { request } = query
             && combining.iter().any(|call| request["api_server"].get(call).is_some())
         {

@@ -481,7 +481,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "A control plane component or a kubelet runs, but its host could not start it \
-                  again.",
+                  again, or lacks an [encryption key](encrypt-secrets.md) that is in use.",
         run: process_checks::cannot_restart,
     },
     Check {

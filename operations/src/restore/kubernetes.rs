@@ -7,6 +7,7 @@ use quorate_engine::config_graph::{ConfigGraph, Node};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
+use quorate_engine::world::Step;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::recovery::{ObservedControlPlane, is_managed};
 
@@ -82,16 +83,18 @@ impl<O: Operator> Restoring<'_, O> {
     /// could not use the restored data. If the snapshot must be read, it is replaced by a
     /// downloaded copy.
     ///
-    /// Returns a warning instead for a control plane that this run does not rebuild: one for which
+    /// Only warns for a control plane that this run does not rebuild: one for which
     /// Quorate does not run kubeadm, or any with `-etcd-only`.
+    ///
+    /// Returns the steps that give removed keys back to the API servers that exist.
     pub(super) async fn check_keys(
         &mut self,
         snapshot: &mut Snapshot,
         is_from_survivor: bool,
-    ) -> Result<Vec<Diagnostic>, O::Error> {
-        let mut warnings = Vec::new();
+    ) -> Result<Vec<Step>, O::Error> {
+        let mut steps = Vec::new();
         for (addr, configured) in &self.cluster.control_planes {
-            let found = self.read_control_plane(addr, configured).await;
+            let mut found = self.read_control_plane(addr, configured).await;
             // A control plane that still exists has the keys for a survivor's data, which is its
             // own. A snapshot may need keys that it has dropped since.
             let may_lack_keys = found.is_lost() || (!is_from_survivor && found.encrypts());
@@ -101,15 +104,20 @@ impl<O: Operator> Restoring<'_, O> {
             if let Some(host) = snapshot.host.clone() {
                 *snapshot = self.operator.download(&host, snapshot).await?;
             }
-            let Err(mut error) = found.check_restore(&snapshot.encryption_keys()?) else {
+            let needs = snapshot.encryption_keys()?;
+            if !self.request.is_etcd_only {
+                let added = found.add_keys(&*self.run.world, configured, &needs, &*self.run.env);
+                steps.extend(added.await.map_err(or_only_etcd)?);
+            }
+            let Err(mut error) = found.check_restore(&needs) else {
                 continue;
             };
             if is_managed(configured) && !self.request.is_etcd_only {
                 error.detail += " Nothing was changed.";
                 return Err(or_only_etcd(error).into());
             }
-            warnings.push(error.as_warning());
+            self.operator.warn(error.as_warning());
         }
-        Ok(warnings)
+        Ok(steps)
     }
 }

@@ -273,9 +273,7 @@ impl<O: Operator> Restoring<'_, O> {
         for warning in self.check_kubernetes_version(&mut snapshot, survivor.is_some()).await? {
             self.operator.warn(warning);
         }
-        for warning in self.check_keys(&mut snapshot, survivor.is_some()).await? {
-            self.operator.warn(warning);
-        }
+        let keys = self.check_keys(&mut snapshot, survivor.is_some()).await?;
 
         let planned = observe_members(&*self.run.world, &preview.members, &IgnoreEvents).await;
         let record = self.record();
@@ -310,13 +308,17 @@ impl<O: Operator> Restoring<'_, O> {
         let inputs = self.inputs_of(member, preview);
         let install = inputs.iter().flat_map(|object| object.change.steps()).cloned();
         let switch = self.switch_steps(member, &data.swap(), preview, found);
-        let steps: Vec<Step> = install.chain(build.steps()).chain(switch).collect();
+        let steps: Vec<Step> =
+            install.chain(build.steps()).chain(keys.clone()).chain(switch).collect();
         let origin = origin_of(&snapshot, survivor, found, record.as_ref());
         self.approve(&Proposal::Replace { origin, member, steps: &steps, preview }, found).await?;
 
         let result = async {
             self.install(inputs.iter().map(|object| object.addr.clone().into()).collect()).await?;
             self.build(member, build).await?;
+            if !keys.is_empty() {
+                self.on_all_hosts(keys).await?;
+            }
             self.switch(member, data.swap(), &restore, found).await
         };
         let result = result.await;

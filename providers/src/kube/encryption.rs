@@ -10,8 +10,8 @@ use super::container::Container;
 
 /// The flag of the API server that names the file.
 pub(crate) const FLAG: &str = "encryption-provider-config";
-const API_VERSION: &str = "apiserver.config.k8s.io/v1";
-const KIND: &str = "EncryptionConfiguration";
+pub(crate) const API_VERSION: &str = "apiserver.config.k8s.io/v1";
+pub(crate) const KIND: &str = "EncryptionConfiguration";
 
 /// An encryption configuration. It contains keys, so it cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
@@ -23,6 +23,11 @@ pub struct Encryption {
 }
 
 impl Encryption {
+    /// Parses and validates the `text` of a file. The parser's error could quote a key.
+    pub fn parse(path: String, text: &str) -> Encryption {
+        Encryption { path, config: serde_saphyr::from_str(text).unwrap_or_default() }.validated()
+    }
+
     /// Keeps only the fields of an `EncryptionConfiguration`, and nothing of any other document.
     /// A node chooses the file, and Quorate copies it to new nodes.
     pub fn validated(mut self) -> Encryption {
@@ -105,7 +110,7 @@ impl Encryption {
 }
 
 /// Splits a provider into one for each of its keys. `identity` stays, and `kms` is dropped.
-fn with_one_key(provider: &Json) -> impl Iterator<Item = Json> {
+pub(crate) fn with_one_key(provider: &Json) -> impl Iterator<Item = Json> {
     let kinds = provider.as_object().into_iter().flatten();
     let keys = kinds.flat_map(|(kind, settings)| {
         items(&settings["keys"]).map(move |key| json!({ kind: { "keys": [key] } }))
@@ -113,7 +118,7 @@ fn with_one_key(provider: &Json) -> impl Iterator<Item = Json> {
     keys.chain(provider.get("identity").map(|_| json!({ "identity": {} })))
 }
 
-fn items(list: &Json) -> impl Iterator<Item = &Json> {
+pub(crate) fn items(list: &Json) -> impl Iterator<Item = &Json> {
     list.as_array().into_iter().flatten()
 }
 

@@ -107,7 +107,10 @@ pub(crate) fn is_in(path: &str, section: &str) -> bool {
 }
 
 /// Returns the paths whose values differ, or that only one document has.
-pub(crate) fn differing<'f>(a: &'f Fields, b: &'f Fields) -> BTreeSet<&'f str> {
+pub(crate) fn differing<'f, T: PartialEq>(
+    a: &'f BTreeMap<String, T>,
+    b: &'f BTreeMap<String, T>,
+) -> BTreeSet<&'f str> {
     let paths = a.keys().chain(b.keys());
     paths.filter(|path| a.get(*path) != b.get(*path)).map(String::as_str).collect()
 }

@@ -6,6 +6,7 @@
 //! The ConfigMap is updated through the API, because `kubeadm init phase upload-config` needs a
 //! complete file.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::drain::{NodeChange, NodeQuery};
+use super::encryption::installed::KeysRequest;
+use super::encryption::usage;
 use super::health::{Purpose, observe};
 use super::in_effect::Expected;
 use super::kubeconfig::Kubeconfig;
@@ -69,6 +72,8 @@ enum Call {
     InEffect(Expected),
     Access,
     Keys,
+    Encryption(KeysRequest),
+    KeyUsage(BTreeSet<String>),
     SetEtcd(Option<ExternalEtcd>),
     SetLocalEtcd(LocalEtcd),
     Nodes(NodeQuery),
@@ -162,6 +167,16 @@ pub(super) fn keys(host: &Host) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::Keys) })
 }
 
+/// Queries the encryption keys of a host's API server.
+pub(super) fn encryption(host: &Host, keys: KeysRequest) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Encryption(keys)) })
+}
+
+/// Queries the keys with which these resources are stored in etcd.
+pub(super) fn key_usage(host: &Host, resources: BTreeSet<String>) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::KeyUsage(resources)) })
+}
+
 /// Returns a step that records `etcd` in kubeadm's ConfigMap. `None` means stacked etcd.
 pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
     let what = match &etcd {
@@ -193,6 +208,8 @@ impl ApiServerCall {
         match &self.api_server {
             Call::NodeConfig(request) => return request.answer(caller).await,
             Call::Nodes(query) => return Ok(query.answer(caller).await),
+            Call::Encryption(request) => return request.answer(caller).await,
+            Call::KeyUsage(resources) => return Box::pin(usage::answer(caller, resources)).await,
             Call::Startup(stop) => return stop.answer(caller).await,
             Call::InEffect(expected) => return expected.answer(caller).await,
             _ => {}

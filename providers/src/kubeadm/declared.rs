@@ -11,9 +11,13 @@ use quorate_engine::value::Value;
 use quorate_transport::path::{below, objection};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value as Json, json};
+use zeroize::Zeroizing;
 
 use super::component::Component;
+use super::declared_file::DeclaredFile;
+use super::encryption::source::Source;
 use super::health::Cause;
+use super::keys::DEFAULT_ENCRYPTION_FILE;
 use super::node;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
@@ -47,7 +51,10 @@ attributes! {
         optional kubelet_configuration: Option<String> = None,
         /// The contents of files on each control plane node, by path. A component must mount each
         /// with its `extraVolumes`, and restarts when the file changes.
-        optional control_plane_files: BTreeMap<String, String> = [],
+        optional control_plane_files: BTreeMap<String, String> [may_be_sensitive()] = [],
+        /// The names of the keys that encrypt Secrets at rest. The first one encrypts, and all of
+        /// them decrypt. `identity` stands for plaintext.
+        optional encryption_keys: Vec<String> = [],
         /// The phases of `kubeadm init` to skip, such as `addon/kube-proxy`.
         optional skip_phases: Vec<String> [unordered()] = [],
     }
@@ -59,8 +66,10 @@ pub(super) struct Declared {
     endpoint: String,
     cluster: Map<String, Json>,
     kubelet: Map<String, Json>,
-    /// The contents of the files, by path.
-    pub files: BTreeMap<String, String>,
+    /// The contents of the files, by path, without the encryption configuration.
+    pub files: BTreeMap<String, DeclaredFile>,
+    /// `None` if there is no encryption, or if the operator owns its file.
+    pub encryption: Option<Source>,
 }
 
 /// The settings that the configuration leaves to the running cluster.
@@ -91,15 +100,44 @@ impl Declared {
                 addon.insert("disabled".into(), true.into());
             }
         }
-        Ok(Declared {
+        let mut declared = Declared {
             endpoint: given.control_plane_endpoint().unwrap_or_default(),
             cluster,
             kubelet: parse(
                 Names::<DeclaredAttrs>::kubelet_configuration,
                 given.kubelet_configuration(),
             )?,
-            files: given.control_plane_files().unwrap_or_default(),
-        })
+            files: DeclaredFile::all_in(files_of(object)),
+            encryption: None,
+        };
+        declared.add_encryption(given.encryption_keys().unwrap_or_default());
+        Ok(declared)
+    }
+
+    /// Finds the declared keys. Their `names` imply a flag and a volume, unless those are declared.
+    fn add_encryption(&mut self, names: Vec<String>) {
+        let path = self.encryption_file();
+        if names.is_empty() {
+            self.encryption = path.and_then(|path| self.files.remove(&path)).map(Source::File);
+            return;
+        }
+        self.encryption = Some(Source::Names(names));
+        if path.is_none() {
+            let mut settings = Settings { cluster: self.cluster.clone(), kubelet: Map::new() };
+            settings.encrypt_with(DEFAULT_ENCRYPTION_FILE);
+            self.cluster = settings.cluster;
+        }
+    }
+
+    /// Returns the path of the encryption configuration, if Quorate decides its content.
+    pub fn managed_encryption_file(&self) -> Option<String> {
+        self.encryption.as_ref().and(self.encryption_file())
+    }
+
+    /// Returns the text of each file, by path, during an apply.
+    pub fn texts(&self) -> impl Iterator<Item = (String, Zeroizing<String>)> {
+        let files = self.files.iter();
+        files.filter_map(|(path, file)| Some((path.clone(), file.text()?.to_owned().into())))
     }
 
     /// Like [`Declared::of`], for a plan, whose steps depend on the settings.
@@ -108,11 +146,25 @@ impl Declared {
     /// Also fails if an attribute is unknown.
     pub fn known(object: &Value) -> Result<Declared, Refusal> {
         for name in DeclaredAttrs::NAMES {
-            if attrs::any_unknown(object, &[name]) {
+            let is_unknown = if name == Names::<DeclaredAttrs>::control_plane_files {
+                DeclaredFile::await_apply(files_of(object))
+            } else {
+                attrs::any_unknown(object, &[name])
+            };
+            if is_unknown {
                 return Err(<String as attrs::typed::Attribute>::refusal(name));
             }
         }
         Declared::of(object)
+    }
+
+    /// Returns a `prior` object that can be stored again without getting the configured files. The
+    /// state hides a secret that has changed, so an empty one keeps that change pending.
+    pub fn storable(prior: &Value) -> Value {
+        let files = files_of(prior).with_parts(|_, content| {
+            if content.is_unknown() { Value::from("").sensitive() } else { content.clone() }
+        });
+        attrs::with(prior, [(Names::<DeclaredAttrs>::control_plane_files, files)])
     }
 
     /// Checks the known parts of a configuration, as far as that is possible without kubeadm.
@@ -139,6 +191,16 @@ impl Declared {
             );
             return Err(attrs::invalid(cluster_configuration, detail));
         }
+        if files_of(config).is_sensitive() {
+            let detail = "Plans show the paths, so only the content of a file can be sensitive.";
+            return Err(attrs::invalid(
+                Names::<DeclaredAttrs>::control_plane_files,
+                detail.to_owned(),
+            ));
+        }
+        if let Some(source) = &declared.encryption {
+            source.check()?;
+        }
         // Whether a file is mounted cannot be told yet.
         if attrs::any_unknown(config, &[cluster_configuration]) {
             return Ok(());
@@ -158,10 +220,7 @@ impl Declared {
             return Some(why);
         }
         if self.encryption_file().as_deref() == Some(path) {
-            return Some(
-                "it is the encryption configuration, whose keys would be stored in plaintext. Put \
-                 it on the nodes yourself, and Quorate keeps it sealed",
-            );
+            return Some("`encryption_keys` writes that file. Declare the keys in only one way");
         }
         if below(path, CERTIFICATES_DIR).is_some() {
             return Some("that directory is for kubeadm's certificates");
@@ -306,6 +365,10 @@ pub(super) fn is_reconfigurable(path: &str) -> bool {
 pub(super) fn release_of(version: &str) -> Result<KubernetesVersion, Refusal> {
     let numbers = version.split(['-', '+']).next().unwrap_or_default();
     numbers.parse().map_err(|error| attrs::unusable("kubernetes_version", &error))
+}
+
+fn files_of(object: &Value) -> &Value {
+    object.attr(Names::<DeclaredAttrs>::control_plane_files).unwrap_or(&Value::NULL)
 }
 
 fn parse(attr: &'static str, yaml: Option<String>) -> Result<Map<String, Json>, Refusal> {

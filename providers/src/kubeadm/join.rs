@@ -49,7 +49,7 @@ attributes! {
         required node_name: String,
         /// The `kubeadm_cluster`. The node is a control plane node if that resource lists its name,
         /// and otherwise a worker.
-        required cluster: Given<Option<Value>> [write_only()],
+        required cluster: Given<Option<Value>> [write_only().may_be_sensitive()],
         /// The IP address that a new node registers, if one of its interfaces has it.
         optional address: Option<String> [write_only()] = None,
         /// The flags that kubeadm or the operator has given to the kubelet.
@@ -246,8 +246,8 @@ impl Resource for KubeadmJoin {
         // The node trusts only an API server with this CA.
         let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
         let mut files = capture.keys.files();
-        let declared_files = Declared::of(cluster_object)?.files.into_iter();
-        files.extend(declared_files.map(|(path, text)| (path, text.into())));
+        files.extend(Declared::of(cluster_object)?.texts());
+        files.extend(cluster::encryption::file_for(&steps, cluster_object, env)?);
         let declared =
             cluster::declared_settings(cluster_object, &capture.keys, &capture.settings)?;
         // Before 1.34, the upload also annotates the Node object of the host that it runs on.
@@ -336,7 +336,8 @@ impl Node {
                  writes it only if `apiServer` in `cluster_configuration` declares that path"
             )));
         }
-        let keys = PKI.map(str::to_owned).into_iter().chain(joining.encryption_file);
+        let encryption_file = declared.managed_encryption_file().or(joining.encryption_file);
+        let keys = PKI.map(str::to_owned).into_iter().chain(encryption_file);
         Ok(keys.chain(declared.files.into_keys()).collect())
     }
 

@@ -9,6 +9,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::Env;
 use quorate_transport::path::below;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -31,8 +32,8 @@ pub(super) const PKI: [&str; 6] = [
     "/etc/kubernetes/pki/sa.key",
     "/etc/kubernetes/pki/sa.pub",
 ];
-/// Where a new node gets an encryption configuration whose previous path is not trusted.
-const DEFAULT_ENCRYPTION_FILE: &str = "/etc/kubernetes/encryption/config.yaml";
+/// Where the nodes get `encryption_keys`, and a configuration whose previous path is not trusted.
+pub(super) const DEFAULT_ENCRYPTION_FILE: &str = "/etc/kubernetes/encryption/config.yaml";
 
 /// Returns where a new node gets the encryption configuration that was `captured` at some path.
 ///
@@ -106,12 +107,7 @@ impl Capture {
     }
 
     pub fn unseal(sealed: &str, env: &dyn Env) -> Result<Capture, Diagnostic> {
-        // The parser's message could quote a key.
-        serde_json::from_slice(&env.unseal(sealed).map_err(|error| *error)?).map_err(|_| {
-            let detail = "The sealed keys of the control plane have an unknown format.";
-            let error = Diagnostic::error("Invalid object in the state", detail);
-            error.help(help!("Restore the state from a backup with `{}`.", Quorate::StatePush))
-        })
+        unseal_json(sealed, env)
     }
 
     /// Returns what a recovered control plane gets: it can also decrypt with the earlier keys.
@@ -135,4 +131,17 @@ impl Capture {
         }
         self
     }
+}
+
+/// Decrypts and parses sealed keys.
+pub(super) fn unseal_json<T: DeserializeOwned>(
+    sealed: &str,
+    env: &dyn Env,
+) -> Result<T, Diagnostic> {
+    // The parser's message could quote a key.
+    serde_json::from_slice(&env.unseal(sealed).map_err(|error| *error)?).map_err(|_| {
+        let detail = "The sealed keys of the control plane have an unknown format.";
+        let error = Diagnostic::error("Invalid object in the state", detail);
+        error.help(help!("Restore the state from a backup with `{}`.", Quorate::StatePush))
+    })
 }

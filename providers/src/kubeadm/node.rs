@@ -4,7 +4,6 @@
 //! of an etcd member on the same host.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, Scope, help};
@@ -13,6 +12,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
 use zeroize::Zeroizing;
 
+use super::declared_file::secret;
 use super::keys::CA;
 use crate::attrs::typed::attributes;
 use crate::host::files::{self, WantedFile};
@@ -184,7 +184,7 @@ pub(super) fn fill(
             let stale = Diagnostic::external("Plan is stale", detail);
             return Err(stale.help(help!("Run `{}` again.", Quorate::Apply.scope(Scope::SameRun))));
         };
-        *content = Content::Secret(Arc::new(text.as_bytes().to_vec().into()));
+        *content = secret(text);
     }
     Ok(())
 }

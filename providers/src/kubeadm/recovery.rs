@@ -7,15 +7,19 @@ use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Env;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
+use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, join_all};
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::api_client;
+use super::cluster::encryption::{EncryptionAttrs, known};
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
 use super::declared::{Declared, release_of};
-use super::keys::encryption_destination;
-use super::node::{ADMIN_CONF, KUBELET_CONF};
+use super::declared_file::secret;
+use super::encryption::Key;
+use super::encryption::installed::{KeysReply, KeysRequest};
+use super::keys::{Capture, encryption_destination};
+use super::node::{self, ADMIN_CONF, KUBELET_CONF};
 use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
@@ -61,7 +65,10 @@ impl ObservedControlPlane {
 
     /// Warns if the state lacks keys that the nodes have.
     pub fn uncaptured(&self) -> Option<Diagnostic> {
-        match Verdict::of(&self.nodes, Captured::of(&self.object).summary().as_ref()) {
+        let mut nodes = self.nodes.clone();
+        let mut captured = Captured::of(&self.object).summary();
+        cluster::omit_declared_keys(&self.object, &mut nodes, &mut captured);
+        match Verdict::of(&nodes, captured.as_ref()) {
             Verdict::Captured => None,
             Verdict::Blocked(why) => Some(cluster::blocked(&why)),
             Verdict::Pending(what, _) => {
@@ -99,7 +106,53 @@ impl ObservedControlPlane {
 
     /// Returns true if the state has an encryption key.
     pub fn encrypts(&self) -> bool {
-        Captured::of(&self.object).encryption_keys().is_some_and(|keys| !keys.is_empty())
+        !known(&self.object).names().is_empty()
+    }
+
+    /// Returns the steps that add the sealed keys that a snapshot `needs` to the API servers of
+    /// `configured`, and takes them as done. There are none if the operator owns the file.
+    ///
+    /// The keys only decrypt, so the steps are harmless if the restore goes no further.
+    ///
+    /// # Errors
+    /// Fails if the keys cannot be decrypted.
+    pub async fn add_keys(
+        &mut self,
+        look: &dyn Look,
+        configured: &Value,
+        needs: &BTreeSet<String>,
+        env: &dyn Env,
+    ) -> Result<Vec<Step>, Diagnostic> {
+        let mut steps = Vec::new();
+        let Some(managed) = EncryptionAttrs::of(&self.object).managed_keys() else {
+            return Ok(steps);
+        };
+        let Some(path) =
+            Declared::of(&self.object).ok().and_then(|declared| declared.encryption_file())
+        else {
+            return Ok(steps);
+        };
+        let is_needed = |key: &Key| key.is_identity() || needs.contains(&key.name);
+        for (name, listed) in real_nodes(configured) {
+            let Some(observed) = self.nodes.get_mut(&name) else { continue };
+            if observed.summary.encryption_file.as_ref() != Some(&path) {
+                continue;
+            }
+            let query = api_client::encryption(&listed.host, KeysRequest::WITHOUT_SCAN).query;
+            let replies = look.ask(&listed.host, vec![query]).await.unwrap_or_default();
+            let Some(mut found) = replies.first().and_then(KeysReply::of) else { continue };
+            // A node's own edit must not encrypt anything, but the current data may need it.
+            let current = found.node.layout.unwrap_or_default();
+            let next = managed.installed.clone().with_readers(&current, |_| true);
+            let next = next.with_readers(&managed.sealed, is_needed);
+            if next == current {
+                continue;
+            }
+            found.keyring.take(&cluster::encryption::unseal(&self.object, env)?, &next);
+            steps.push(node::write(&listed.host, &path, secret(&found.keyring.file(&next)?)));
+            observed.summary.encryption_keys = next.names().into_iter().collect();
+        }
+        Ok(steps)
     }
 
     /// Fails unless the API servers will be able to read restored data that `needs` these keys.
@@ -145,8 +198,7 @@ impl ObservedControlPlane {
 /// # Errors
 /// Names the first key that none of them has.
 pub fn check_kept(objects: &[Value], needs: &BTreeSet<String>) -> Result<(), Diagnostic> {
-    let kept = objects.iter().filter_map(|object| Captured::of(object).encryption_keys());
-    let kept: BTreeSet<String> = kept.flatten().collect();
+    let kept: BTreeSet<String> = objects.iter().flat_map(|object| known(object).names()).collect();
     let Some(key) = needs.difference(&kept).next() else { return Ok(()) };
     let detail = format!(
         "The snapshot has data that is encrypted with the key {key}, which the state does not \
@@ -177,7 +229,21 @@ fn no_keys() -> Diagnostic {
 
 /// Returns the captured encryption configuration, with all earlier keys, if there is one.
 pub fn encryption(object: &Value, env: &dyn Env) -> Result<Option<Encryption>, Diagnostic> {
-    Ok(cluster::unseal(object, env)?.and_then(|capture| capture.for_recovery().keys.encryption))
+    Ok(for_recovery(object, env)?.and_then(|capture| capture.keys.encryption))
+}
+
+/// Returns the capture of an object, with every encryption key that the state has.
+fn for_recovery(object: &Value, env: &dyn Env) -> Result<Option<Capture>, Diagnostic> {
+    let Some(mut capture) = cluster::unseal(object, env)?.map(Capture::for_recovery) else {
+        return Ok(None);
+    };
+    if let Some(managed) = EncryptionAttrs::of(object).managed_keys() {
+        let declared = Declared::of(object).map_err(|refusal| refusal.diagnostic)?;
+        let path = declared.encryption_file().unwrap_or_default();
+        let config = cluster::encryption::unseal(object, env)?.config(&managed.sealed)?;
+        capture.keys.encryption = Some(Encryption { path, config });
+    }
+    Ok(Some(capture))
 }
 
 /// Returns the files for a manual recovery, by name.
@@ -188,7 +254,7 @@ pub fn export(
     object: &Value,
     env: &dyn Env,
 ) -> Result<Vec<(String, Zeroizing<String>)>, Diagnostic> {
-    let mut capture = cluster::unseal(object, env)?.ok_or_else(no_keys)?.for_recovery();
+    let mut capture = for_recovery(object, env)?.ok_or_else(no_keys)?;
     if is_managed(object) {
         let declared = Declared::of(object).map_err(|refusal| refusal.diagnostic)?;
         if let Some(encryption) = &mut capture.keys.encryption {

@@ -19,6 +19,7 @@ use serde_json::json;
 use super::api_client;
 use super::binaries::Binary;
 use super::component::Component;
+use super::encryption::hazard::Hazard;
 use super::node::{self, KUBELET, MANIFEST};
 use super::node_config::ReadingRequest;
 use super::programs::{self, Programs};
@@ -51,9 +52,20 @@ pub(super) struct Change {
     pub removed: BTreeSet<String>,
 }
 
-/// The obstacles of the programs that run on a node, by the name of the program.
+impl Change {
+    fn installs_keys(&self) -> bool {
+        self.node.managed_encryption_file().is_some_and(|path| self.written.contains(&path))
+    }
+}
+
+/// The obstacles of the programs that run on a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Unstartable(BTreeMap<String, Vec<Obstacle>>);
+pub struct Unstartable {
+    /// By the name of the program.
+    obstacles: BTreeMap<String, Vec<Obstacle>>,
+    /// What the API server would start with, but must not.
+    keys: Option<Hazard>,
+}
 
 impl Stop {
     /// A restart of the control plane components.
@@ -115,7 +127,12 @@ impl Stop {
             Requirement::Start(need.requirement.clone())
         });
         for ((program, need), reason) in unmet.await? {
-            found.0.entry(program).or_default().push(Obstacle { need, reason });
+            found.obstacles.entry(program).or_default().push(Obstacle { need, reason });
+        }
+        // The plan has checked the keys that the change installs.
+        let installs_keys = self.change.as_ref().is_some_and(Change::installs_keys);
+        if running.components.contains(&Component::ApiServer) && !installs_keys {
+            found.keys = Hazard::find(caller).await?;
         }
         Ok(Reply::Message(json!(found).to_string().as_bytes().into()))
     }
@@ -230,25 +247,28 @@ impl Unstartable {
             {
                 let reason = format!("{path} is still in use, but no longer in `files`");
                 let obstacle = Obstacle { need: need.clone(), reason };
-                self.0.entry(program.clone()).or_default().push(obstacle);
+                self.obstacles.entry(program.clone()).or_default().push(obstacle);
             }
         }
     }
 
     /// Drops the obstacles that these operations on the host may remove.
     pub fn except_repaired_by(mut self, ops: &[&Op]) -> Unstartable {
-        for obstacles in self.0.values_mut() {
+        for obstacles in self.obstacles.values_mut() {
             obstacles
                 .retain(|obstacle| !ops.iter().any(|op| repairs(op, &obstacle.need.requirement)));
         }
-        self.0.retain(|_, obstacles| !obstacles.is_empty());
+        self.obstacles.retain(|_, obstacles| !obstacles.is_empty());
         self
     }
 
     /// Describes the obstacles as an error, or returns `None` if there are none.
     pub fn describe(&self, host: &Host) -> Option<Diagnostic> {
+        if let Some(hazard) = &self.keys {
+            return Some(hazard.describe(&host.name));
+        }
         let mut obstacles: Vec<Obstacle> = Vec::new();
-        for obstacle in self.0.values().flatten() {
+        for obstacle in self.obstacles.values().flatten() {
             if !obstacles.iter().any(|listed| listed.reason == obstacle.reason) {
                 obstacles.push(obstacle.clone());
             }
@@ -256,7 +276,7 @@ impl Unstartable {
         if obstacles.is_empty() {
             return None;
         }
-        let names: Vec<&str> = self.0.keys().map(String::as_str).collect();
+        let names: Vec<&str> = self.obstacles.keys().map(String::as_str).collect();
         Some(startup::explain(SUMMARY, &names.join(" or "), host, &obstacles))
     }
 }

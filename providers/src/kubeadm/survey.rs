@@ -175,6 +175,14 @@ impl ObservedNode {
 }
 
 impl Summary {
+    /// Leaves out an encryption configuration whose keys are declared, and so not captured.
+    pub fn omit_encryption(&mut self) {
+        if let Some(path) = self.encryption_file.take() {
+            self.files.remove(&path);
+        }
+        self.encryption_keys.clear();
+    }
+
     /// Returns the first file that a control plane needs, and this one lacks.
     pub fn missing(&self) -> Option<&str> {
         let mut needed = PKI.into_iter().chain(self.encryption_file.as_deref());

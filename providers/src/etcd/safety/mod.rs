@@ -34,6 +34,7 @@ use quorate_engine::quorum::ClusterCondition;
 pub use self::handshakes::PEER_NAME;
 use self::model::Model;
 pub use self::safeguards::safeguards;
+use crate::kubeadm::encryption::host_files;
 use crate::kubeadm::untried_settings;
 
 /// Returns the violation of an invariant, if there is one.
@@ -70,5 +71,6 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
     }
     findings.extend(kubernetes_upgrade::check(plan, &models));
     findings.extend(untried_settings::check(plan));
+    findings.extend(host_files::check(plan));
     findings
 }

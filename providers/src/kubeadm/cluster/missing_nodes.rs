@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::PlanRequest;
 use quorate_engine::value::Value;
 
-use super::{Captured, ControlPlaneAttrs, is_managed};
+use super::{ControlPlaneAttrs, is_managed};
 use crate::kubeadm::keys::PKI;
 use crate::kubeadm::survey::{ObservedNode, Summary, Verdict};
 
@@ -25,6 +25,7 @@ pub(super) fn rule_against_going_on(
     request: &PlanRequest<'_>,
     wanted: &ControlPlaneAttrs,
     responding: &BTreeMap<String, ObservedNode>,
+    captured: Option<Summary>,
 ) -> Option<&'static str> {
     if names(request, wanted).is_empty() {
         return None;
@@ -33,7 +34,6 @@ pub(super) fn rule_against_going_on(
         return Some("Kubernetes waits, because no control plane node responds.");
     }
     let prior = request.prior.unwrap_or(&Value::NULL);
-    let captured = Captured::of(prior).summary();
     let runs_kubeadm = is_managed(request.proposed);
     let has_control_plane = responding.values().any(|node| node.is_node);
     // The plan would run `kubeadm init` on a node that responds.

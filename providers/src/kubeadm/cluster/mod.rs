@@ -8,8 +8,10 @@
 //!
 //! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
 //! rebuild gets earlier encryption keys: a node that joins must equal the others. See
-//! [`missing_nodes`] for what happens while a node is unreachable.
+//! [`missing_nodes`] for what happens while a node is unreachable, and [`encryption`] for the keys
+//! that the configuration declares.
 
+pub(super) mod encryption;
 mod fixed_settings;
 mod init;
 mod missing_nodes;
@@ -28,8 +30,10 @@ use quorate_engine::provider::{
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Reply, Step};
 
+use self::encryption::EncryptionAttrs;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs, Inherited};
+use super::encryption::Layout;
 use super::external_etcd::ControlPlane;
 use super::keys::{CA, Capture, Keys, encryption_destination};
 use super::node::{self, Options};
@@ -86,8 +90,8 @@ attributes! {
     pub(super) struct Captured {
         /// The Kubernetes cluster's CA certificate.
         computed ca_certificate_pem: Option<String>,
-        /// The encryption keys that a rebuilt control plane gets, each as `PROVIDER:NAME`.
-        computed encryption_keys: Option<Vec<String>>,
+        /// The encryption keys that a rebuilt control plane gets, unless any are declared.
+        computed captured_encryption: Option<Layout> [bookkeeping()],
         /// The path of the file in which it gets them.
         computed encryption_file: Option<String> [bookkeeping()],
         /// The current and all earlier keys, and the settings, encrypted with age.
@@ -112,6 +116,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
             DeclaredAttrs::schema(),
             Options::schema(),
             Captured::schema(),
+            EncryptionAttrs::schema(),
         ]
         .concat(),
     )
@@ -133,17 +138,23 @@ impl Resource for KubeadmCluster {
 
     /// A node that was replaced is usually unreachable, and its successor may not be empty.
     fn to_refresh(&self, stored: Value, config: &Value) -> Value {
-        attrs::with(&stored, [ControlPlaneAttrs::queried(ControlPlaneAttrs::of(config).nodes())])
+        let nodes = ControlPlaneAttrs::queried(ControlPlaneAttrs::of(config).nodes());
+        attrs::with(
+            &stored,
+            [nodes, EncryptionAttrs::queried_keys(encryption::request(&stored, config))],
+        )
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        real_nodes(attrs).values().map(|node| api_client::keys(&node.host)).collect()
+        let keys = real_nodes(attrs).into_values().map(|node| api_client::keys(&node.host));
+        keys.chain(encryption::look(attrs)).collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        let observed = observe(real_nodes(attrs).into_keys(), replies);
+        let (of_keys, of_encryption) = replies.split_at(replies.len() / 2);
+        let observed = observe(real_nodes(attrs).into_keys(), of_keys);
         Seen::Present(attrs::with(
-            attrs,
+            &encryption::seen(attrs, of_encryption),
             [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
         ))
     }
@@ -163,6 +174,8 @@ impl Resource for KubeadmCluster {
             };
             observed.insert(name, expected);
         }
+        let api_servers = observed.iter().filter(|(_, node)| node.has_api_server());
+        let stored = encryption::expected(&stored, api_servers.map(|(name, _)| name.clone()));
         attrs::with(
             &stored,
             [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
@@ -195,6 +208,7 @@ impl Resource for KubeadmCluster {
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         let prior = request.prior.unwrap_or(Value::NULL);
+        let after = encryption::realize(after, &prior, env)?;
         let cluster = ControlPlaneAttrs::read(&after)?;
         // A plan that runs `kubeadm init` records that node as `via`.
         let initializes = steps.iter().any(node::sets_up_node);
@@ -208,7 +222,8 @@ impl Resource for KubeadmCluster {
             let encryption_file = encryption.map(|encryption| encryption.path.as_str());
             let settings = plan::initial_settings(&request.config, &prior, name, encryption_file)?;
             let mut files = keys.as_ref().map(Keys::files).unwrap_or_default();
-            files.extend(declared.files.into_iter().map(|(path, text)| (path, text.into())));
+            files.extend(declared.texts());
+            files.extend(encryption::file_for(&steps, &after, env)?);
             let cri_socket = Options::of(&after).cri_socket();
             let registration = cluster.node_registration.as_ref().and_then(|all| all.get(name));
             let registration = registration.cloned().unwrap_or(Registration::DEFAULT);
@@ -256,6 +271,7 @@ impl Resource for KubeadmCluster {
         if declared_version(after).is_some() {
             survey::level_versions(&mut nodes);
         }
+        omit_declared_keys(after, &mut nodes, &mut None);
         // The nodes must agree before their replies are sealed. Compared with no earlier capture,
         // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
         match Verdict::of(&nodes, None) {
@@ -273,6 +289,7 @@ impl Resource for KubeadmCluster {
         replies: &[Vec<Reply>],
         env: &dyn Env,
     ) -> Result<Value, Diagnostic> {
+        let after = encryption::seal_results(after, replies, env)?;
         let mut nodes: Vec<NodeReply> =
             replies.iter().flatten().filter_map(NodeReply::of).collect();
         // See `survey::level_versions`.
@@ -281,19 +298,22 @@ impl Resource for KubeadmCluster {
         let read = nodes
             .into_iter()
             .find_map(|node| Some((node.observed().summary, node.keys, node.settings?)));
-        let Some((mut summary, keys, settings)) = read else { return Ok(after) };
+        let Some((mut summary, mut keys, settings)) = read else { return Ok(after) };
         // ConfigMaps that differ from the declared settings are drift, and no reason to capture.
         if is_managed(&after) {
             summary.settings = None;
         }
+        if encryption::is_declared(&after) {
+            summary.omit_encryption();
+            keys.encryption = None;
+        }
         let capture = Capture::after(unseal(&after, env)?, keys, settings);
         let sealed = capture.seal(env)?;
         let keys = capture.for_recovery().keys;
-        let key_names: Vec<String> =
-            keys.encryption.iter().flat_map(|encryption| encryption.key_names()).collect();
+        let layout = keys.encryption.as_ref().map(|encryption| Layout::of(&encryption.config));
         let captured = [
             Captured::ca_certificate_pem(keys.pki.get(CA).cloned()),
-            Captured::encryption_keys(key_names),
+            Captured::captured_encryption(layout),
             Captured::encryption_file(keys.encryption.map(|encryption| encryption.path)),
             Captured::sealed_keys(sealed),
             Captured::summary(summary),
@@ -310,6 +330,18 @@ pub fn is_managed(object: &Value) -> bool {
 /// Returns the `kubernetes_version` of an object, without a `v`.
 fn declared_version(object: &Value) -> Option<String> {
     Some(ControlPlaneAttrs::of(object).kubernetes_version()?.trim_start_matches('v').to_owned())
+}
+
+/// Leaves the encryption configuration out of a comparison, if `object` declares its keys.
+pub(super) fn omit_declared_keys(
+    object: &Value,
+    nodes: &mut BTreeMap<String, ObservedNode>,
+    captured: &mut Option<Summary>,
+) {
+    if encryption::is_declared(object) {
+        let summaries = nodes.values_mut().map(|node| &mut node.summary).chain(captured);
+        summaries.for_each(Summary::omit_encryption);
+    }
 }
 
 /// Returns the keys that a rebuilt control plane gets, with the paths at which it gets them.

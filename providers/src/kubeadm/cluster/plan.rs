@@ -9,6 +9,7 @@ use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, Step};
 
+use super::encryption::{self, EncryptionAttrs};
 use super::init::Init;
 use super::{
     Captured, ControlPlaneAttrs, Joining, SCHEMA, declared_version, fixed_settings, is_managed,
@@ -66,7 +67,13 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     if case.wanted.kubernetes_version.is_some() {
         survey::level_versions(&mut case.nodes);
     }
-    if let Some(rule) = missing_nodes::rule_against_going_on(request, &case.wanted, &case.nodes) {
+    super::omit_declared_keys(request.proposed, &mut case.nodes, &mut case.captured);
+    if let Some(rule) = missing_nodes::rule_against_going_on(
+        request,
+        &case.wanted,
+        &case.nodes,
+        case.captured.clone(),
+    ) {
         return Ok(Planned::held_back(request, rule));
     }
     let mut planned = Planned::new(case.unchanged(), Vec::new());
@@ -95,9 +102,13 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
             fixed_settings::check(request, case.config_map_fields(), is_rebuild)?;
         }
     }
+    encryption::plan(request, case.node_to_initialize(), &mut planned)?;
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
-        planned.after = attrs::with(&planned.after, [ControlPlaneAttrs::observed(None)]);
+        planned.after = attrs::with(
+            &planned.after,
+            [ControlPlaneAttrs::observed(None), EncryptionAttrs::observed_keys(None)],
+        );
     }
     Ok(planned)
 }
@@ -112,7 +123,7 @@ impl Case<'_> {
     fn unchanged(&self) -> Value {
         let mut kept = Vec::new();
         for attr in SCHEMA.attrs.iter() {
-            if attr.is_internal || Captured::NAMES.contains(&attr.name) {
+            if attr.is_internal || attr.is_sealed || Captured::NAMES.contains(&attr.name) {
                 let stored = self.prior.attr(attr.name).cloned();
                 kept.push((attr.name, stored.unwrap_or(Value::Null(attr.ty.clone()))));
             }
@@ -248,7 +259,10 @@ impl Case<'_> {
             written.extend(PKI);
         }
         skipped.dedup();
-        let encryption_file = Captured::of(self.prior).encryption_file();
+        let encryption_file = match declared.encryption {
+            Some(_) => None,
+            None => Captured::of(self.prior).encryption_file(),
+        };
         let encryption_file =
             encryption_file.map(|path| encryption_destination(&path, declared.encryption_file()));
         written.extend(encryption_file.as_deref());
@@ -312,7 +326,7 @@ impl Case<'_> {
         };
         let mut note = format!("its settings are those of the configuration, with the {version}");
         if let Some(path) = encryption_file {
-            let keys = Captured::of(self.prior).encryption_keys().unwrap_or_default();
+            let keys = Vec::from_iter(encryption::known(self.prior).names());
             note += &format!(" and the captured encryption keys {keys:?} in {path}");
         }
         note
@@ -443,6 +457,9 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
         let mut given: Vec<&str> = settings.into_iter().filter(|name| is_set(name)).collect();
         if !DeclaredAttrs::of(config).skip_phases().unwrap_or_default().is_empty() {
             given.push(Names::<DeclaredAttrs>::skip_phases);
+        }
+        if encryption::is_declared(config) {
+            given.push(Names::<DeclaredAttrs>::encryption_keys);
         }
         if let Some(&name) = given.first() {
             let detail = format!("`{name}` requires `control_plane_endpoint`.");

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::EffectRequirement;
 
 use super::Condition;
@@ -178,6 +177,7 @@ impl<'a> Comparison<'a> {
             // bring back what the process has. A check names it, and the operator restarts.
             EffectRequirement::Loaded { path, .. } => {
                 self.declared.wanted.files.contains_key(path)
+                    || self.declared.wanted.managed_encryption_file().as_ref() == Some(path)
                     || certificates::renewed_paths().contains(path)
             }
             EffectRequirement::KubeletHas(setting) => {
@@ -231,6 +231,10 @@ impl<'a> Comparison<'a> {
     /// Another file may lack keys that the stored Secrets need.
     fn check_encryption(&self) -> Result<(), String> {
         self.check_encryption_is_known()?;
+        // The declared file gets every key that is needed.
+        if self.declared.wanted.encryption.is_some() {
+            return Ok(());
+        }
         let Some(in_use) = &self.reading.encryption else { return Ok(()) };
         let next = self.reading.next_api_server().and_then(encryption::mount_of);
         let Some(declared) = next.map(|mount| mount.path) else { return Ok(()) };
@@ -338,10 +342,12 @@ impl<'a> Comparison<'a> {
         for (path, recorded) in &self.declared.recorded.files {
             // A file that is no longer declared is removed in any case.
             let Some(wanted) = self.declared.wanted.files.get(path) else { continue };
+            // The state hides a secret that the configuration has changed, so it is written anyway.
+            let Some(recorded) = recorded.digest() else { continue };
             let change = match self.reading.files.get(path) {
                 None => "write the missing file",
-                Some(found) if *found == sha256_hex(recorded.as_bytes()) => continue,
-                Some(found) if *found == sha256_hex(wanted.as_bytes()) => continue,
+                Some(found) if *found == recorded => continue,
+                Some(found) if Some(found) == wanted.digest().as_ref() => continue,
                 Some(_) => "overwrite the edited file",
             };
             drift.insert(path.clone(), vec![change.to_owned()]);

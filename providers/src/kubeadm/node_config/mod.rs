@@ -12,6 +12,7 @@
 pub(super) mod acceptance;
 mod drift;
 mod effect;
+mod encryption;
 mod installation;
 mod other_pods;
 mod plan;
@@ -26,7 +27,8 @@ use std::sync::LazyLock;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
-    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    WaitStatus,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
@@ -37,11 +39,13 @@ use self::reading::Reading;
 use self::upgrade::progress::Progress;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
+use super::encryption::Layout;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes, record};
 use crate::{attrs, import_id, rules};
 
 pub(super) use self::reading::{ANY_ADDRESS, ANY_SOCKET, ReadingRequest};
+pub(super) use self::steps::backup_of;
 pub(super) use self::waits::unless_crashing;
 
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
@@ -57,6 +61,7 @@ record! {
         version: Option<String>,
         kubelet_version: Option<String>,
         encryption_file: Option<String>,
+        encryption_keys: Option<Layout>,
         cgroup_driver: Option<String>,
         expire_at: Option<i64>,
         listeners: BTreeMap<String, String>,
@@ -127,6 +132,8 @@ attributes! {
         optional binary_checksums: Given<Option<BTreeMap<String, String>>> = None,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
         optional cri_socket: Option<String> = None,
+        /// The `kubeadm_cluster`, which has the secrets of any declared encryption keys.
+        optional cluster: Given<Option<Value>> [write_only().may_be_sensitive()] = None,
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.
         computed drift: Option<BTreeMap<String, Vec<String>>>,
         /// What the node has that is not declared. Null until kubeadm has set it up.
@@ -168,7 +175,7 @@ impl Resource for KubeadmNode {
         if attrs::is_empty(config, endpoint) {
             return vec![attrs::invalid(endpoint, format!("A node requires `{endpoint}`."))];
         }
-        Declared::check(config).err().into_iter().collect()
+        Declared::check(config).and_then(|()| encryption::check(config)).err().into_iter().collect()
     }
 
     fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
@@ -224,6 +231,12 @@ impl Resource for KubeadmNode {
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         plan::plan(request)
+    }
+
+    fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
+        let Planned { after, mut steps, .. } = request.planned;
+        encryption::fill(&mut steps, &request.config, env)?;
+        Ok(Realized { after, steps })
     }
 
     /// `kubeadm_join` removes the node. The declared files stay, because its components run until

@@ -1,13 +1,14 @@
 //! Decides what changes on a node. It compares only attributes: the recorded settings, the
 //! configured ones, and what the refresh has found.
 
-use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 
 use super::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
+use super::encryption::{self, KeyInstallation};
 use super::reading::KUBELET;
 use super::steps::{Procedure, Work};
 use super::upgrade::{self, NodeVersions, is_behind};
@@ -69,7 +70,8 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         // `kubeadm_external_etcd` gives the node the endpoints of the restored cluster.
         let name = Names::<NodeAttrs>::endpoints;
         let endpoints = request.proposed.attr(name).cloned();
-        planned.after = attrs::with(prior, endpoints.map(|endpoints| (name, endpoints)));
+        planned.after =
+            attrs::with(&Declared::storable(prior), endpoints.map(|endpoints| (name, endpoints)));
         return Ok(planned);
     }
     match &running {
@@ -108,6 +110,7 @@ impl Case<'_> {
         if !self.is_renewal_only {
             self.check_version()?;
             self.check_cgroup_driver(running)?;
+            encryption::check_not_undeclared(running, &self.recorded, &self.wanted)?;
             self.add_changed_settings(&mut work);
             // A misspelled key can have an empty value, which changes no field.
             if self.recorded != self.wanted || self.request.prior.is_none() {
@@ -122,6 +125,7 @@ impl Case<'_> {
             planned.warnings.extend(self.encryption_warning(running));
             planned.warnings.extend(installation::override_warning(self.request, &self.condition));
             self.add_drift(&mut work, &mut notes);
+            self.add_keys(running, &mut work, &mut notes)?;
             if let Some(version) = installation::needed(self.request, running, &self.condition) {
                 let name = &self.node.node_name;
                 notes.push(format!("install Quorate's Kubernetes {version} on {name}"));
@@ -161,6 +165,9 @@ impl Case<'_> {
         planned.warnings.extend(other_pods::warnings(&self.node.node_name, pods, &changed));
         let (steps, rollback) = procedure.steps()?;
         planned.steps = steps;
+        if work.keys.is_some() {
+            planned.unseals = encryption::sealed_keys(self.request.config);
+        }
         planned.rollback = Some(rollback);
         planned.notes = notes;
         planned.rollout_rank = Some(self.rank());
@@ -296,6 +303,32 @@ impl Case<'_> {
             *work = Work::default();
             work.reconfigure_kubelet();
         }
+    }
+
+    /// Adds the encryption configuration, if the API server may have other keys than it should.
+    fn add_keys(
+        &self,
+        running: &Running,
+        work: &mut Work,
+        notes: &mut Vec<String>,
+    ) -> Result<(), Refusal> {
+        let keys = KeyInstallation::of(self.request.config, running, &self.recorded, &self.wanted);
+        let Some(keys) = keys else { return Ok(()) };
+        let name = Component::ApiServer.name();
+        let is_unfinished = self.condition.unfinished.iter().any(|program| program == name);
+        if !keys.is_change && !is_unfinished && !self.drift.contains_key(name) {
+            return Ok(());
+        }
+        if self.recorded.encryption != self.wanted.encryption {
+            self.check_no_obstacle()?;
+        } else if self.condition.obstacle.is_some() {
+            // Like any drift, this must not block other changes.
+            return Ok(());
+        } else if keys.is_change {
+            notes.push(format!("install the needed encryption keys on {}", self.node.node_name));
+        }
+        work.install_keys(keys);
+        Ok(())
     }
 
     fn add_file(&self, work: &mut Work, path: &str) {
@@ -500,24 +533,9 @@ impl Case<'_> {
         Some(Diagnostic::warning("Node is not compared with the configuration", detail))
     }
 
-    /// Warns if a change turns encryption on, because the state cannot rebuild the control plane
-    /// until a later apply captures the keys. Also warns if encryption is no longer declared,
-    /// because that does not turn it off.
+    /// Warns if encryption is no longer declared, because that does not turn it off.
     fn encryption_warning(&self, running: &Running) -> Option<Diagnostic> {
         let is_declared = self.wanted.encryption_file().is_some();
-        if is_declared && running.encryption_file.is_none() {
-            let detail = format!(
-                "{} starts to use an encryption configuration, whose keys the state does not have.",
-                self.node.node_name
-            );
-            let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
-            let help = help!(
-                "Once its API server is ready, this change is not rolled back. Afterward, run `{}` \
-                 again, and back up the state.",
-                Quorate::Apply.scope(Scope::AsWritten)
-            );
-            return Some(warning.help(help));
-        }
         let was_declared = self.recorded.encryption_file().is_some();
         if was_declared && !is_declared {
             let detail = format!(

@@ -26,6 +26,7 @@ use crate::kubeadm::api_client;
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
+use crate::kubeadm::encryption::{Layout, installed};
 use crate::kubeadm::health::{self, NodeHealth, Parts};
 use crate::kubeadm::in_effect::{self, Expected, Outdated, Programs};
 use crate::kubeadm::keys::CA_KEY;
@@ -78,6 +79,7 @@ pub(super) struct Reading {
     pub kubelet_version: Option<String>,
     upgrade: UpgradeReading,
     pub encryption: Option<encryption::Mount>,
+    encryption_keys: Option<Layout>,
     pub documents: Documents,
     /// The ConfigMaps, if its API server returns them.
     pub config_maps: Option<Settings>,
@@ -129,6 +131,11 @@ impl ReadingRequest {
         let wanted = configured.unwrap_or_else(|| recorded.clone());
         let settings = Some(Versions { recorded, wanted });
         Some(ReadingRequest { name: node.node_name()?, address: node.address(), settings })
+    }
+
+    /// See [`Declared::managed_encryption_file`].
+    pub(in crate::kubeadm) fn managed_encryption_file(&self) -> Option<String> {
+        self.settings.as_ref()?.wanted.managed_encryption_file()
     }
 
     /// Reads the host.
@@ -185,6 +192,9 @@ impl ReadingRequest {
         )?;
         reading.add_own_files(own_files, self.address.is_some());
         reading.add_certificates(&certificates);
+        if let Some(mount) = &reading.encryption {
+            reading.encryption_keys = installed::read_layout(caller, &mount.path).await?;
+        }
         if let [Reply::Value(version)] = &kubeadm_version[..] {
             let version = version.as_str().unwrap_or_default();
             reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
@@ -282,6 +292,7 @@ impl Reading {
             version: self.version.clone(),
             kubelet_version: self.kubelet_version.clone(),
             encryption_file: self.encryption.as_ref().map(|mount| mount.path.clone()),
+            encryption_keys: self.encryption_keys.clone(),
             cgroup_driver: self.documents.kubelet.get("cgroupDriver").cloned(),
             expire_at: self.expire_at,
             listeners,

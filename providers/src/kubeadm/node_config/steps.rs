@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
 
+use super::encryption::KeyInstallation;
 use super::reading::{ReadingRequest, Versions};
 use super::upgrade::progress::{self, Stage};
 use super::waits::{self, OnCrash};
@@ -40,6 +41,7 @@ const SERVING_PAIR: [&str; 2] =
 pub(super) struct Work {
     /// The declared files that are written or removed.
     pub files: BTreeSet<String>,
+    pub keys: Option<KeyInstallation>,
     /// True if all of kubeadm's certificates are renewed.
     pub renews: bool,
     /// True if the API server gets a certificate with the declared names.
@@ -58,6 +60,11 @@ pub(super) struct Work {
 }
 
 impl Work {
+    pub fn install_keys(&mut self, keys: KeyInstallation) {
+        self.keys = Some(keys);
+        self.restarted.insert(Component::ApiServer);
+    }
+
     pub fn regenerate(&mut self, component: Component) {
         self.regenerated.insert(component);
         self.restarted.insert(component);
@@ -99,7 +106,7 @@ impl Work {
 
 /// Returns where a file is backed up. The path has the version of the node's API server, so that a
 /// rollback never undoes a `kubeadm upgrade` that ran after an interruption.
-pub(super) fn backup_of(path: &str, version: Option<&str>) -> String {
+pub(in crate::kubeadm) fn backup_of(path: &str, version: Option<&str>) -> String {
     let version = version.unwrap_or("worker");
     let version = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
     format!("{CHANGE_DIR}/previous-{version}{path}")
@@ -148,16 +155,6 @@ impl Procedure<'_> {
         for path in self.files_of_programs().into_iter().chain(self.other_files()) {
             steps.push(Step::on(host, Op::KeepCopy { copy: self.backup(&path), path }));
         }
-        // An interrupted run has turned encryption on, and Secrets may have been encrypted since.
-        // The backup from before that run could not read them.
-        if self.has_begun_to_encrypt() {
-            let manifest = Component::ApiServer.manifest();
-            let backup = self.backup(&manifest);
-            steps.push(node::command(host, &["cp", "--preserve", &manifest, &backup]));
-        }
-        if self.work.installs.is_some() {
-            steps.extend(installation::back_up(host));
-        }
         let first_change = steps.len();
         steps.extend(binaries::activate(host, self.work.installs.as_deref()));
         steps.extend(self.change_control_plane()?);
@@ -172,13 +169,7 @@ impl Procedure<'_> {
             steps.extend(self.until_api_server_has_survived());
             steps.extend(self.gate_after_kubelet());
         }
-        let mut covers = first_change..steps.len();
-        // Once it serves, it may encrypt Secrets that it could not read with its previous manifest.
-        if self.starts_to_encrypt()
-            && let Some(wait) = steps.iter().position(waits::is_for_api_server)
-        {
-            covers.end = wait + 1;
-        }
+        let covers = first_change..steps.len();
         let rollback = Rollback { covers, steps: self.rollback()? };
         steps.push(node::remove_backups(host));
         // This comes last, because those backups have the manifests of the new version.
@@ -198,6 +189,7 @@ impl Procedure<'_> {
         }
         let (mut written, removed): (BTreeSet<String>, _) =
             work.files.iter().cloned().partition(|path| self.wanted.files.contains_key(path));
+        written.extend(work.keys.iter().map(|keys| keys.path.clone()));
         if work.reissues {
             written.extend(SERVING_PAIR.map(str::to_owned));
         }
@@ -216,26 +208,6 @@ impl Procedure<'_> {
         let programs = Programs { components, has_kubelet: work.restarts_kubelet };
         let change = Change { node, regenerated: work.regenerated.clone(), written, removed };
         Some(startup::gate(self.host(), Stop { change: Some(change), ..Stop::of(programs) }))
-    }
-
-    /// Returns true if the backup of the API server's manifest may lack an encryption configuration
-    /// that the new one has.
-    fn starts_to_encrypt(&self) -> bool {
-        if self.wanted.encryption_file().is_none() || self.recorded.encryption_file().is_some() {
-            return false;
-        }
-        self.running.encryption_file.is_none() || self.work.is_resumed
-    }
-
-    /// Returns true if the API server serves with an encryption configuration that an interrupted
-    /// run has given it.
-    fn has_begun_to_encrypt(&self) -> bool {
-        if !self.work.is_resumed || !self.work.restarted.contains(&Component::ApiServer) {
-            return false;
-        }
-        self.is_serving
-            && self.running.encryption_file.is_some()
-            && self.recorded.encryption_file().is_none()
     }
 
     /// A healthy kubelet can still stop the static pods, as it does with another `staticPodPath`.
@@ -257,9 +229,10 @@ impl Procedure<'_> {
         let work = self.work;
         let Some(write_config) = self.write_config(self.wanted)? else { return Ok(Vec::new()) };
         let mut steps = vec![write_config];
+        steps.extend(work.keys.iter().map(|keys| node::write(host, &keys.path, Content::Unknown)));
         for path in &work.files {
             steps.push(match self.wanted.files.get(path) {
-                Some(text) => node::write(host, path, Content::Plain(text.as_bytes().into())),
+                Some(file) => node::write(host, path, file.content()),
                 None => files::remove(host, path),
             });
         }
@@ -350,12 +323,9 @@ impl Procedure<'_> {
             // The logs still have the crashes of the failed change.
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::KeepWaiting));
         }
-        // This node or an earlier one may have uploaded the new settings. If they turn encryption
-        // on, they stay: an earlier node encrypts by now, and `kubeadm upgrade` would drop its
-        // flag.
+        // This node or an earlier one may have uploaded the new settings.
         if self.work.uploads
             && self.recorded != self.wanted
-            && !self.starts_to_encrypt()
             && let Some(write_config) = self.write_config(self.recorded)?
         {
             // The kubelet may have to start the API server again.
@@ -453,6 +423,9 @@ impl Procedure<'_> {
     /// Returns the certificates, keys and declared files that may change.
     pub fn other_files(&self) -> BTreeSet<String> {
         let mut paths = self.work.files.clone();
+        if let Some(KeyInstallation { path, is_reversible: true, .. }) = &self.work.keys {
+            paths.insert(path.clone());
+        }
         let may_have_changed_any = self.work.is_resumed && !self.work.restarted.is_empty();
         if may_have_changed_any {
             paths.extend(self.recorded.files.keys().cloned());

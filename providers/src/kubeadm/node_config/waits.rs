@@ -110,11 +110,6 @@ pub(super) fn until_started(
     wait(host, awaited, what, asks, START_LIMIT)
 }
 
-/// Returns true if a step is the wait of [`until_started`] for the API server.
-pub(super) fn is_for_api_server(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if *condition == json!(Awaited::ApiServerReady))
-}
-
 /// Returns the local `ADDRESS:PORT` of a component. `flag` returns the value of one of its flags.
 pub(super) fn listener<'v>(
     component: Component,

@@ -1,0 +1,108 @@
+//! What the operator is told about a change of the keys, each time with the next step.
+
+use quorate_engine::diag::Diagnostic;
+
+use super::layout::{Key, Layout};
+use super::rules::{Objection, Reason, Situation};
+use super::source::Source;
+
+impl Objection {
+    fn cause(&self) -> String {
+        let resource = self.resource.escape_debug();
+        match &self.reason {
+            Reason::InUse => format!("{resource} in etcd still use it"),
+            Reason::UsageUnknown(why) => format!("{resource} in etcd may still use it, and {why}"),
+            Reason::Rebuild => format!("the restored {resource} may use it"),
+            Reason::WrittenBy(node) => format!("the API server of {node} still writes with it"),
+            Reason::UnreadableFor(node) => format!("the API server of {node} cannot read it yet"),
+            Reason::Unsettled(node) => format!("the last change of {node} is not in effect yet"),
+            Reason::Unread(node) => format!("the keys of {node} were not read"),
+        }
+    }
+
+    fn next_step(&self) -> String {
+        match &self.reason {
+            Reason::InUse => {
+                format!("Rewrite them, and apply again:\n  {}", rewrite(&self.resource))
+            }
+            Reason::UsageUnknown(_) => "Keep the key until etcd is available again.".to_owned(),
+            Reason::Rebuild => "The next apply removes it, unless it is in use.".to_owned(),
+            Reason::WrittenBy(_) => format!(
+                "Once an apply has put another key before it, rewrite the values:\n  {}",
+                rewrite(&self.resource)
+            ),
+            Reason::UnreadableFor(_) | Reason::Unsettled(_) | Reason::Unread(_) => {
+                "First finish an apply with the previous keys, and then change them.".to_owned()
+            }
+        }
+    }
+
+    /// Refuses to let the key encrypt.
+    pub fn early_writer(&self, source: &Source, situation: &Situation) -> Diagnostic {
+        let key = &self.key;
+        let detail = format!("{key} cannot be first: {}. Nothing was changed.", self.cause());
+        let error = Diagnostic::error("Encryption key is not on all nodes yet", detail);
+        let Reason::UnreadableFor(node) = &self.reason else { return error.help(self.next_step()) };
+        let layout = situation.nodes.get(node).and_then(|node| node.layout.as_ref());
+        let Some(current) = layout.map(|layout| layout.writer(&self.resource)) else {
+            return error.help(self.next_step());
+        };
+        let first = match source {
+            Source::Names(names) => {
+                let mut list = vec![current.short_name()];
+                list.extend(
+                    names.iter().map(String::as_str).filter(|name| *name != current.short_name()),
+                );
+                format!("encryption_keys = {list:?}")
+            }
+            Source::File(_) => format!("the unchanged {current} before the new key"),
+        };
+        error.help(format!("First apply with {first}. Then put {key} first."))
+    }
+
+    /// Refuses to remove the key.
+    pub fn early_removal(&self) -> Diagnostic {
+        let detail =
+            format!("{} cannot be removed: {}. Nothing was changed.", self.key, self.cause());
+        Diagnostic::error("Encryption key is still needed", detail).help(self.next_step())
+    }
+
+    /// Warns that the key stays although it is not declared.
+    pub fn retained(&self) -> Diagnostic {
+        let detail = format!("{} is not declared, but {}.", self.key, self.cause());
+        Diagnostic::warning("Encryption key stays installed", detail).help(self.next_step())
+    }
+}
+
+/// Reminds of the values that keep their key when another one starts to encrypt.
+pub(in crate::kubeadm) fn rewrites(situation: &Situation, after: &Layout) -> Vec<Diagnostic> {
+    let mut warnings = Vec::new();
+    for resource in after.resources() {
+        let loaded = situation.nodes.values().filter(|node| node.is_loaded);
+        let mut writers = loaded.filter_map(|node| Some(node.layout.as_ref()?.writer(resource)));
+        let Some(previous) = writers.find(|key| !key.is_same(&after.writer(resource))) else {
+            continue;
+        };
+        let detail = format!(
+            "The {} in etcd stay {} until they are written again.",
+            resource.escape_debug(),
+            stored_with(&previous)
+        );
+        let help = format!("After the apply, run:\n  {}", rewrite(resource));
+        warnings.push(Diagnostic::warning("Stored values are not rewritten", detail).help(help));
+    }
+    warnings
+}
+
+fn stored_with(key: &Key) -> String {
+    if key.is_identity() { "in plaintext".to_owned() } else { format!("encrypted with {key}") }
+}
+
+/// Returns the command that stores all values of a resource with the first key.
+fn rewrite(resource: &str) -> String {
+    // The name may come from a host, and the operator pastes the command.
+    let is_plain =
+        resource.chars().all(|letter| letter.is_ascii_alphanumeric() || ".-".contains(letter));
+    let resource = if is_plain { resource } else { "RESOURCE" };
+    format!("kubectl get {resource} -A -o json | kubectl replace -f -")
+}
