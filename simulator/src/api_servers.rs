@@ -6,11 +6,13 @@ use std::collections::BTreeMap;
 use quorate_engine::world::Reply;
 use quorate_providers::kube::encryption;
 use quorate_providers::kube::pod::{LOOPBACK_CLIENT_URLS, flag_in};
+use quorate_providers::kubeadm::encryption::Layout;
 use quorate_providers::tls::bundle;
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 
 use super::kubeadm::crashes;
+use super::secrets::keys_on_disk;
 use super::trust::Side;
 use super::{Inner, Process, Simulation};
 
@@ -28,6 +30,8 @@ pub(super) struct ApiServer {
     manifest: String,
     trusted_cas: String,
     cert: String,
+    /// The encryption keys that it has loaded.
+    pub keys: Layout,
     /// True if it exits at each start.
     pub is_broken: bool,
     /// When the `admin.conf` expires that its host had when it started. It stands for all of
@@ -129,6 +133,7 @@ impl Inner {
                 manifest: manifest.to_owned(),
                 trusted_cas: text(CA),
                 cert: text(CERTIFICATE),
+                keys: keys_on_disk(world),
                 is_broken: crashes(manifest, world),
                 expiry: match world.certificates("/etc/kubernetes/admin.conf") {
                     Reply::Value(pem) => pem.as_str().and_then(bundle::expiry),
@@ -144,6 +149,9 @@ impl Inner {
         let Some(server) = self.api_servers.get(host) else { return false };
         if server.is_broken || server.expiry.is_some_and(|expiry| expiry < self.kubeadm_time(host))
         {
+            return false;
+        }
+        if !self.reads_secrets(&server.keys) {
             return false;
         }
         let own = Side::client(&server.trusted_cas, &server.cert, self.clocks.on(host));

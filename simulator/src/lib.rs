@@ -19,6 +19,7 @@ mod kubernetes;
 mod pods;
 mod reboot;
 mod revocation;
+mod secrets;
 mod start;
 mod transfer;
 mod trust;
@@ -36,6 +37,7 @@ use quorate_providers::etcd_api::{
 };
 use quorate_providers::kube::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::drain::NodeChange;
+use quorate_providers::kubeadm::encryption::Key;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::fake::{Fakes, ServiceSimulator, World};
@@ -96,6 +98,8 @@ struct Inner {
     api_servers: BTreeMap<String, ApiServer>,
     /// kubeadm's ConfigMaps, once `kubeadm init` has run.
     config_maps: Option<ConfigMaps>,
+    /// The keys with which Secrets are stored.
+    secrets: Vec<Key>,
     kubernetes: Kubernetes,
     workload: Workload,
     /// Hosts whose members time out on requests.
@@ -663,6 +667,9 @@ impl ServiceSimulator for Simulation {
 
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply> {
         if let Some(reply) = data::ask_temporary_etcd(world, query) {
+            return Some(reply);
+        }
+        if let Some(reply) = self.inner().secrets_answer(host, world, query) {
             return Some(reply);
         }
         if let Some(reply) = self.inner().kubernetes_answer(host, world, query) {

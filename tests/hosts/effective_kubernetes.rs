@@ -101,18 +101,20 @@ fn keys_below_an_extra_volume_are_found(cluster: &ServingCluster) {
     let keys = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\n\
                 resources: [{resources: [secrets], providers: [{identity: {}}]}]";
     for host in ["h4", "h5"] {
-        lab::on(host, &format!("mkdir -p /srv/cis; echo '{keys}' > {path}"));
+        lab::on(host, "mkdir -p /srv/cis");
     }
     cluster.set("api_server_args", &format!("{{ encryption-provider-config = {path:?} }}"));
     let volume = r#"[{ name = "cis", hostPath = "/srv/cis", mountPath = "/etc/kubernetes" }]"#;
     cluster.set("api_server_volumes", volume);
-    expect(cluster, &APPLY, 0, &[]);
-    let captured = expect(cluster, &APPLY, 0, &[path]);
-    assert!(!captured.contains("not compared"), "{captured}");
+    expect(cluster, &["plan"], 1, &["keys are not declared"]);
+    cluster.set("files", &format!("{{ {path:?} = sensitive({keys:?}) }}"));
+    expect(cluster, &APPLY, 0, &[path]);
+    let planned = expect(cluster, &["plan", "-detailed-exitcode"], 0, &[]);
+    assert!(!planned.contains("not compared"), "{planned}");
     assert_in_effect(cluster);
 
     lab::on("h4", &format!("cp -p {path} /root/keys.yaml; touch {path}"));
-    expect(cluster, &["plan", "-detailed-exitcode"], 0, &["keys.yaml changed", "restart cp0"]);
+    expect(cluster, &["plan", "-detailed-exitcode"], 2, &["keys.yaml changed"]);
     lab::on("h4", &format!("cp -p /root/keys.yaml {path}"));
 }
 

@@ -13,6 +13,7 @@ mod control_plane;
 mod decisions;
 mod destruction;
 mod directory_hosts;
+mod encryption;
 mod examples;
 mod external_etcd;
 mod fixture;

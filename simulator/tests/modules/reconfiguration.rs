@@ -69,7 +69,7 @@ pub(crate) fn config(inputs: &str) -> String {
 pub(crate) struct Cluster {
     pub(crate) bench: Bench,
     pub(crate) hosts: Vec<Arc<Fake>>,
-    simulation: Arc<Simulation>,
+    pub(crate) simulation: Arc<Simulation>,
 }
 
 impl Cluster {
@@ -168,7 +168,7 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
 }
 
 /// Returns true for the steps at which a test injects a fault. `QUORATE_FAULTS=all` selects all.
-fn is_selected(step: usize) -> bool {
+pub(crate) fn is_selected(step: usize) -> bool {
     step % 9 == 4 || std::env::var("QUORATE_FAULTS").is_ok_and(|faults| faults == "all")
 }
 
@@ -416,20 +416,6 @@ async fn rollback_does_not_return_to_expired_certificates() {
     let broken = config(&AUDIT.replace("audit-policy-file =", "broken ="));
     let (_, outcome) = cluster.try_apply(&broken, Goal::Converge).await;
     assert_contains(&outcome.failed[0].1.detail, "The change was rolled back");
-}
-
-#[tokio::test(start_paused = true)]
-async fn api_server_that_may_have_encrypted_secrets_is_not_rolled_back() {
-    let cluster = Cluster::new().await;
-    let encrypts = config(
-        r#"kubelet_configuration = { providerID = "broken" }
-        cluster_configuration = {
-          apiServer = { extraArgs = { encryption-provider-config = "/etc/kubernetes/pki/keys.yaml" } }
-        }"#,
-    );
-    cluster.nodes().iter().for_each(|node| node.put("/etc/kubernetes/pki/keys.yaml", 0o600, b""));
-    assert!(!cluster.try_apply(&encrypts, Goal::Converge).await.1.is_complete());
-    assert_contains(&read(&cluster.hosts[1], API_SERVER), "--encryption-provider-config");
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,12 +8,13 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 16] = [
+const COVERED: [&str; 17] = [
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",
     "connect-clients.md",
     "disaster-recovery.md",
+    "encrypt-secrets.md",
     "etcd-releases.md",
     "external-ca.md",
     "host-inventories.md",

@@ -13,6 +13,7 @@ mod backups;
 mod configuration;
 mod coverage;
 mod deleted_kubernetes;
+mod encrypted_kubernetes;
 mod everyday;
 mod external_ca;
 mod first_contact;

@@ -140,6 +140,7 @@ mod slow {
                 ("power cut", survives_a_power_cut),
                 ("replacement", replace_a_lost_machine),
                 ("backup", back_up),
+                ("replaced key", encrypted_kubernetes::replaced_key_is_named_and_put_back),
                 ("key rotation", encrypted_kubernetes::rotate_key_with_kills),
                 ("rebuild", rebuild_with_one_machine_off),
                 ("reboot", reboot),
