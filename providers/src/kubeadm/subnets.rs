@@ -1,7 +1,7 @@
 //! Keeps the subnets of pods and Services apart from the networks of the hosts.
 //!
-//! kubeadm accepts an overlap. The CNI or kube-proxy then takes over the addresses of real machines,
-//! and by then the subnets cannot be changed.
+//! kubeadm accepts an overlap. The CNI or kube-proxy then takes over the addresses of real
+//! machines, and by then the subnets cannot be changed.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -49,8 +49,8 @@ pub struct Subnets {
 }
 
 impl Subnets {
-    /// Chooses subnets in the family of the first of the `addresses`. They contain none of them, and
-    /// overlap no route. Returns `None` if no private range has room.
+    /// Chooses subnets in the family of the first of the `addresses`. They contain none of them,
+    /// and overlap no route. Returns `None` if no private range has room.
     pub fn choose(addresses: &[IpAddr], routes: &[Route]) -> Option<Subnets> {
         let mut taken: Vec<IpNet> = addresses.iter().copied().map(IpNet::from).collect();
         taken.extend(routes.iter().filter(|route| !is_of_cni(route)).map(|route| route.network));
@@ -91,8 +91,8 @@ pub fn address_in(endpoint: &str) -> Option<IpAddr> {
     endpoint.parse().ok().or_else(|| Some(endpoint.parse::<SocketAddr>().ok()?.ip()))
 }
 
-/// Checks the subnets of a `kubeadm_cluster` against each other, its addresses and the routes of its
-/// new nodes. `prior` is the object in the state.
+/// Checks the subnets of a `kubeadm_cluster` against each other, its addresses and the routes of
+/// its new nodes. `prior` is the object in the state.
 pub fn check(
     prior: Option<&Value>,
     cluster: &Value,

@@ -28,7 +28,12 @@ pub struct KubernetesArgs {
     )]
     pub nodes: Vec<MemberArg>,
     /// Add a Kubernetes worker. Without any, the control plane nodes take pods.
-    #[arg(long = "worker", value_name = "NAME=[USER@]ADDRESS", value_parser = node, requires = "nodes")]
+    #[arg(
+        long = "worker",
+        value_name = "NAME=[USER@]ADDRESS",
+        value_parser = node,
+        requires = "nodes"
+    )]
     pub workers: Vec<MemberArg>,
     /// The load balancer or DNS name of the API servers. It cannot be changed later.
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint, requires = "nodes")]

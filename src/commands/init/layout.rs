@@ -160,7 +160,7 @@ mod tests {
     }
 
     /// Returns the `main.hcl` for these arguments of `init`, or the summary of the error.
-    fn written(arguments: &str) -> Result<String, String> {
+    fn written(arguments: &str) -> Result<String, &'static str> {
         let arguments = arguments.replace(" -", " --").replace('\\', "");
         let command = ["init"].into_iter().chain(arguments.split_whitespace());
         let InitArgs { members, etcd, kubernetes, .. } = &Init::parse_from(command).args;
