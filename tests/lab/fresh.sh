@@ -32,16 +32,26 @@ ignore_negative_oom_scores() { # ROOT
 #!/bin/sh
 for argument; do
   if [ "$previous" = --bundle ]; then
-    sed -i 's/"oomScoreAdj":-[0-9]*/"oomScoreAdj":0/' "$argument/config.json"
+    sed -i -f /usr/lib/lab/config.sed "$argument/config.json"
   fi
   previous=$argument
 done
 exec /usr/sbin/runc "$@"
 X
+  echo 's/"oomScoreAdj":-[0-9]*/"oomScoreAdj":0/' > "$1/usr/lib/lab/config.sed"
   install -D -m 644 /dev/stdin "$1/usr/lib/systemd/system/containerd.service.d/lab.conf" <<'X'
 [Service]
 Environment=PATH=/usr/lib/lab:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin
 X
+}
+
+# Go programs use most of a lab's CPU time, much of it to collect garbage and to look for work.
+# This reaches them in services, SSH sessions and containers.
+save_cpu_time() { # ROOT
+  printf '[Manager]\nDefaultEnvironment=GOMAXPROCS=1 GOGC=250\n' |
+    install -D -m 644 /dev/stdin "$1/etc/systemd/system.conf.d/lab.conf"
+  printf '%s\n' GOMAXPROCS=1 GOGC=250 >> "$1/etc/environment"
+  echo 's/"env":\[/&"GOMAXPROCS=1","GOGC=250",/' >> "$1/usr/lib/lab/config.sed"
 }
 
 # Copies files of a host into a package of its repository, versioned as on pkgs.k8s.io.
@@ -71,6 +81,7 @@ unprepare() { # hN [packages]: with `packages`, apt also offers kubelet and kube
     repackage "$1" kubeadm usr/bin/kubeadm etc/systemd/system/kubelet.service.d/10-kubeadm.conf
   fi
   ignore_negative_oom_scores "$root"
+  if [ -n "${LAB_BUSY:-}" ]; then save_cpu_time "$root"; fi
   if [ -d "$DIR/registry" ]; then trust_registry "$root"; fi
   console "$1" sh -e <<'X'
 systemctl --quiet --no-reload disable --now kubelet containerd
@@ -78,6 +89,7 @@ rm -rf /etc/containerd /run/containerd /etc/cni /etc/kubernetes /usr/bin/kubelet
   /usr/lib/systemd/system/kubelet.service /etc/systemd/system/kubelet.service.d
 dpkg --purge containerd runc iptables ebtables ethtool socat conntrack
 dpkg --install /srv/packages/*kmod*.deb
+systemctl daemon-reload
 systemctl reset-failed
 modules=/lib/modules/$(uname -r)
 mkdir -p "$modules"
