@@ -170,7 +170,7 @@ async fn machine_gives_up_one_role_and_keeps_the_other() {
         cluster.apply(&hcl).await.unwrap();
         assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
         assert_eq!(cluster.simulation.api_servers().get("cp0") == Some(&true), is_node);
-        assert_eq!(cluster.simulation.healthy().contains(&"cp0".to_owned()), !is_node);
+        assert_eq!(cluster.simulation.healthy().contains("cp0"), !is_node);
         cluster.assert_kept_serving();
     }
 }
