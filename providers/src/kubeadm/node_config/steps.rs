@@ -155,6 +155,9 @@ impl Procedure<'_> {
         for path in self.files_of_programs().into_iter().chain(self.other_files()) {
             steps.push(Step::on(host, Op::KeepCopy { copy: self.backup(&path), path }));
         }
+        if self.work.installs.is_some() {
+            steps.extend(installation::back_up(host));
+        }
         let first_change = steps.len();
         steps.extend(binaries::activate(host, self.work.installs.as_deref()));
         steps.extend(self.change_control_plane()?);
