@@ -307,6 +307,7 @@ impl Reading {
         // A power cut during an upgrade has taken the manifest. The next must still decrypt.
         if !self.documents.pods.contains_key(Component::ApiServer.name()) {
             running.encryption_file = recorded.encryption_file;
+            running.encryption_keys = recorded.encryption_keys;
         }
         Some(running)
     }
