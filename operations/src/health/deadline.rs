@@ -13,6 +13,8 @@ use tokio::sync::watch;
 
 /// The timeout for a host's first response, and for every response from a member.
 const LIMIT: Duration = Duration::from_secs(4);
+/// The further time for the first script of a host that has shown that it is up.
+const LIMIT_IF_BUSY: Duration = Duration::from_secs(20);
 
 /// Queries hosts with a deadline. A host whose first query failed is not queried again.
 pub(super) struct WithDeadline<'l> {
@@ -46,6 +48,22 @@ impl<'l> WithDeadline<'l> {
         limit.as_secs()
     }
 
+    /// Like `expired`, but later if the host answers a trivial query. An overloaded machine is
+    /// common in an incident, and must not pass for a dead one.
+    async fn script_expired(&self, host: &Host) -> u64 {
+        let sign_of_life = async {
+            tokio::time::sleep(scaled(LIMIT) / 2).await;
+            self.look.ask(host, vec![Query::Clock]).await
+        };
+        tokio::select! {
+            seconds = self.expired(host) => seconds,
+            Ok(_) = sign_of_life => {
+                tokio::time::sleep(scaled(LIMIT_IF_BUSY)).await;
+                scaled(LIMIT_IF_BUSY).as_secs()
+            }
+        }
+    }
+
     /// Runs the queries that need a script. Only the first script on a host has the deadline: a
     /// host that is known to be up may take its time to read a large log.
     async fn run_script(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
@@ -57,7 +75,7 @@ impl<'l> WithDeadline<'l> {
         }
         let replies = tokio::select! {
             replies = self.look.ask(host, queries) => replies,
-            seconds = self.expired(host) => {
+            seconds = self.script_expired(host) => {
                 let detail = format!("{host}: no response within {seconds} seconds.");
                 Err(world("Host unreachable", detail, TIMED_OUT))
             }

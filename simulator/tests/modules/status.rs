@@ -74,6 +74,27 @@ async fn dead_host_delays_status_by_less_than_five_seconds() {
     assert_eq!(report.failed[0].detail, "infra0: no response within 4 seconds.");
 }
 
+/// Makes infra0 take ten seconds for a script with several queries.
+struct WithBusyFirstHost<'l>(&'l dyn Look);
+
+#[async_trait::async_trait]
+impl Look for WithBusyFirstHost<'_> {
+    async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
+        if &*host.name == "infra0" && queries.len() > 1 {
+            sleep(Duration::from_secs(10)).await;
+        }
+        self.0.ask(host, queries).await
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn busy_host_is_not_unreachable() {
+    let (bench, ..) = three_members().await;
+    let report = status(&bench, &WithBusyFirstHost(&*bench.hosts)).await;
+    assert!(report.failed.is_empty(), "{:?}", report.failed);
+    assert_eq!(report.clusters[0].healthy(), 3);
+}
+
 /// Delays the first connection to every host.
 struct BehindSlowJumpHost<'l>(&'l dyn Look, Instant);
 
