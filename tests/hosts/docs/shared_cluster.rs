@@ -141,12 +141,15 @@ impl SharedCluster {
     }
 
     fn first_apply(&self) {
+        let is_resumed = self.workspace.work().join("quorate.state.json").exists();
         let output = self.reader.run("quorate apply");
         println!("{output}");
         let (_, last_lines) = output.rsplit_once("Apply complete").unwrap();
         assert_contains(last_lines, "3 of 3 API servers ready");
-        assert_contains(last_lines, "quorate kubernetes kubeconfig");
-        assert_contains(last_lines, "kubectl apply");
+        if !is_resumed {
+            assert_contains(last_lines, "quorate kubernetes kubeconfig");
+            assert_contains(last_lines, "kubectl apply");
+        }
     }
 
     fn deploy(&self) {
