@@ -437,7 +437,8 @@ impl Observer {
             return Ok(Some(Readiness::unknown(&reply).into()));
         };
         // At a gate, a recent renewal may be the last act of the process that has been replaced.
-        if self.purpose != Purpose::Gate && earlier.is_recent(now) {
+        // And leaders that each fail right after their election keep the lease recent.
+        if self.purpose != Purpose::Gate && earlier.is_recent(now) && earlier.is_established() {
             return Ok(Some(Readiness::Ready.into()));
         }
         // The holder's clock may differ, so only a second reading shows that a lease is idle.
@@ -466,6 +467,10 @@ impl Observer {
             return Ok(Readiness::Unknown("a new leader is being elected".to_owned()).into());
         }
         let has_exited = runs.last.iter().any(|run| lease.has_ended(run, &self.hostname, now));
+        // Only the holder's own host can tell a new leader that has failed from a slow one.
+        if !has_exited && !lease.is_established() && lease.is_recent(now) {
+            return Ok(Readiness::Unknown("the new leader is starting its work".to_owned()).into());
+        }
         Ok(Verdict {
             readiness: Readiness::NotReady(lease.describe_idle(component)),
             cause: has_exited.then_some(Cause::ExitsAsLeader),
