@@ -27,10 +27,20 @@ fn is_created(cluster: &mut SharedCluster) {
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
 }
 
-fn survives_a_power_cut(cluster: &mut SharedCluster) {
-    judge::keeps_serving(|| {
+/// Cuts the power of cp0, and waits until Kubernetes has noticed. The API can pause for more than
+/// ten seconds, until etcd has a leader and the API servers give up their connections to the member.
+fn cut_power() {
+    judge::service_keeps_serving(|| {
         lab::lab(&["powercut", "h1"]);
-        judge::kubectl("wait node/cp0 --for=condition=Ready=Unknown --timeout=300s");
+        until("cp0 is not ready", || {
+            judge::try_kubectl("wait node/cp0 --for=condition=Ready=Unknown").is_ok()
+        });
+    });
+}
+
+fn survives_a_power_cut(cluster: &mut SharedCluster) {
+    cut_power();
+    judge::keeps_serving(|| {
         lab::lab(&["boot", "h1"]);
         lab::lab(&["ready", "h1"]);
         wait_for_api_server("h1");
@@ -41,9 +51,9 @@ fn survives_a_power_cut(cluster: &mut SharedCluster) {
 
 fn replace_a_lost_machine(cluster: &mut SharedCluster) {
     cluster.reinstall(&["h5"]);
+    cut_power();
+    cluster.balance(&HOSTS);
     judge::keeps_serving(|| {
-        lab::lab(&["powercut", "h1"]);
-        cluster.balance(&HOSTS);
         cluster.reader.run(r#"sed -i 's/cp0 = "10.77.0.11"/cp3 = "10.77.0.15"/' main.hcl"#);
         let apply = "quorate plan -out replacement.plan; quorate apply replacement.plan";
         println!("{}", cluster.reader.run(apply));
