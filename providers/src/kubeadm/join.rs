@@ -398,6 +398,9 @@ impl Node {
         steps.push(files::remove(host, JOIN_CONFIG));
         if is_control_plane {
             steps.push(restart::until_ready(host));
+            if is_retry {
+                steps.extend(restart::after_repeated_setup(host));
+            }
         }
         Ok(steps)
     }

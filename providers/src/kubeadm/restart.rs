@@ -84,19 +84,36 @@ pub async fn all_components(
     let queries =
         Component::ALL.map(|component| files::ask_secret(host, &component.manifest()).query);
     let replies = look.ask(host, queries.into()).await?;
-    let mut names = Vec::new();
+    let mut components = Vec::new();
+    for (component, reply) in Component::ALL.into_iter().zip(replies) {
+        if let Reply::File(_) = reply {
+            components.push(component);
+        }
+    }
+    let mut steps = replace_processes(host, &components, &relabel("restart", now));
+    steps.push(in_effect::until_in_effect(host, Programs::components()));
+    Ok((components.iter().map(|component| component.name().to_owned()).collect(), steps))
+}
+
+/// Restarts the components after a repeated `kubeadm init` or `kubeadm join`. Those of the earlier
+/// attempt keep running, and have not read the keys and files that this one has written.
+pub(super) fn after_repeated_setup(host: &Host) -> Vec<Step> {
+    // kubeadm has just written the manifests without a label, so any value is new.
+    let mut steps = replace_processes(host, &Component::ALL, &relabel("setup", 0));
+    steps.push(until_ready(host));
+    steps
+}
+
+fn replace_processes(host: &Host, components: &[Component], edit: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut processes = Vec::new();
-    for (component, reply) in Component::ALL.into_iter().zip(replies) {
-        let Reply::File(_) = reply else { continue };
+    for &component in components {
         let manifest = component.manifest();
-        names.push(component.name().to_owned());
-        steps.extend(replace_manifest(host, component, &manifest, &relabel("restart", now)));
+        steps.extend(replace_manifest(host, component, &manifest, edit));
         processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
     }
     steps.push(wait(host, REPLACED, "the components have new processes", processes));
-    steps.push(in_effect::until_in_effect(host, Programs::components()));
-    Ok((names, steps))
+    steps
 }
 
 /// Returns the `sed` expression that sets `--etcd-servers` in a manifest.

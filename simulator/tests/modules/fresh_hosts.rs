@@ -6,7 +6,7 @@ use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::value::{Type, Value};
 use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::restore::{ClusterToRestore, Request};
-use quorate_simulator::{RUNTIME_CONFIG, Simulation};
+use quorate_simulator::{API_SERVER, RUNTIME_CONFIG, Simulation};
 use quorate_transport::fake::{Fake, HostFault};
 
 use crate::control_plane::{module, read};
@@ -164,6 +164,7 @@ async fn dead_endpoint_is_named_and_can_be_repaired_or_corrected() {
     simulation.kubernetes(|cluster| cluster.is_endpoint_down = false);
     converge(&bench, &hcl).await;
     assert_eq!(read(&hosts[1], CA_KEY), key);
+    assert!(read(&hosts[1], API_SERVER).contains("quorate/restarted"));
 }
 
 async fn restore(bench: &Bench, hcl: &str, powered_off: &[&str]) {

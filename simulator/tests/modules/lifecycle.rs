@@ -185,6 +185,9 @@ fn host_contents(host: &Fake) -> (BTreeMap<String, String>, BTreeSet<String>, St
             || path.ends_with(".crt")
             || path.starts_with("/etc/kubernetes/") && path.ends_with(".conf");
         let content = if random { "".into() } else { String::from_utf8_lossy(&file.content) };
+        // A repeated `kubeadm init` restarts the components, with a label in their manifests.
+        let lines = content.split_inclusive('\n');
+        let content: String = lines.filter(|line| !line.contains("quorate/restarted")).collect();
         (path.clone(), format!("{:o} {}:{} {content}", file.mode, file.owner, file.group))
     });
     let dirs = world.directories.iter().filter(|(path, _)| !path.starts_with("/var/lib/etcd"));

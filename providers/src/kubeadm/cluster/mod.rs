@@ -31,7 +31,6 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Reply, Step};
 
 use self::encryption::EncryptionAttrs;
-use super::api_client;
 use super::declared::{Declared, DeclaredAttrs, Inherited};
 use super::encryption::Layout;
 use super::external_etcd::ControlPlane;
@@ -42,6 +41,7 @@ use super::readiness::NewNode;
 use super::registration::Registration;
 use super::survey::{self, NodeReply, ObservedNode, Summary, Verdict};
 use super::turn::NodeHost;
+use super::{api_client, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
@@ -261,6 +261,9 @@ impl Resource for KubeadmCluster {
         }
         if let Some(new_node) = NewNode::of_gate(step) {
             return new_node.status(replies);
+        }
+        if restart::is_wait(step) {
+            return restart::awaited(step, replies);
         }
         if let Some(status) = init::status(step, replies) {
             return status;

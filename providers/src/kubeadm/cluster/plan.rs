@@ -31,7 +31,7 @@ use crate::kubeadm::node_config::acceptance;
 use crate::kubeadm::node_config::upgrade::is_behind;
 use crate::kubeadm::readiness::NewNode;
 use crate::kubeadm::survey::{self, ObservedNode, Summary, Verdict};
-use crate::kubeadm::{api_client, binaries};
+use crate::kubeadm::{api_client, binaries, restart};
 
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
@@ -296,6 +296,9 @@ impl Case<'_> {
             // kubeadm has recorded the add-ons as disabled, because this run has skipped them.
             let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config"];
             planned.steps.push(node::command(host, &[&upload[..], &[INIT_CONFIG]].concat()));
+        }
+        if is_retry {
+            planned.steps.extend(restart::after_repeated_setup(host));
         }
         // While this file exists, the next plan takes `kubeadm init` to be interrupted.
         planned.steps.push(files::remove(host, INIT_CONFIG));
