@@ -112,8 +112,8 @@ impl Resource for KubeadmJoin {
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
         // The `kubeadm_cluster` deletes the Node objects of control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
-        let computed =
-            [Node::via(leaves_via), Node::control_plane(is_control_plane), Node::found_flags(None)];
+        let found = Node::found_flags(Node::of(request.proposed).found_flags());
+        let computed = [Node::via(leaves_via), Node::control_plane(is_control_plane), found];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
         for name in RegistrationAttrs::NAMES {
