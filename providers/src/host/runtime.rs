@@ -7,11 +7,10 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Content, Expect, Host, Op, Reply, Step, UnitVerb};
+use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
 
 use super::facts::Facts;
 use super::files::{self, WantedFile};
@@ -23,13 +22,16 @@ use crate::{attrs, import_id};
 /// The name of the resource type.
 pub const KIND: &str = "container_runtime";
 
+/// An empty directory that exists until an installation has finished.
+const MARKER: &str = "/etc/containerd/quorate-installing";
+const PACKAGE: &str = "containerd";
 const SERVICE: &str = "containerd.service";
 const CONFIG_PATH: &str = "/etc/containerd/config.toml";
 /// Debian's own file has the cgroupfs driver, and looks for CNI plugins where no CNI installs them.
 /// containerd 1 and 2 both read this format.
 const CONFIG: &str = include_str!("containerd.toml");
 /// The CNI plugins run iptables, and kubeadm before 1.32 requires conntrack.
-const PACKAGES: [&str; 4] = ["containerd", "containernetworking-plugins", "conntrack", "iptables"];
+const PACKAGES: [&str; 4] = [PACKAGE, "containernetworking-plugins", "conntrack", "iptables"];
 const PACKAGED_PLUGINS: &str = "/usr/lib/cni/.";
 const PLUGINS: &str = "/opt/cni/bin";
 const LIMIT: Duration = Duration::from_secs(120);
@@ -39,8 +41,8 @@ attributes! {
     struct Runtime {
         /// The host, a `data.host`.
         required host: ManagedHost,
-        /// True if containerd has the configuration that an installation writes.
-        computed has_default_config: Option<bool> [volatile()],
+        /// True if an installation was interrupted after the package.
+        computed is_unfinished: Option<bool> [volatile()],
     }
 }
 
@@ -66,31 +68,31 @@ impl Resource for ContainerRuntime {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = Runtime::of(attrs).host() else { return Vec::new() };
-        vec![files::ask_secret(&host, CONFIG_PATH)]
+        vec![
+            steps::ask(&host, Query::Directory { path: MARKER.to_owned() }),
+            steps::ask(&host, Query::Package { name: PACKAGE.to_owned() }),
+        ]
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
-        let is_default =
-            matches!(replies, [Reply::File(file)] if file.sha256 == sha256_hex(CONFIG.as_bytes()));
-        Seen::Present(attrs::with(attrs, [Runtime::has_default_config(is_default)]))
+        // Without the package, any runtime is one that the operator has installed since.
+        let is_unfinished = matches!(replies, [Reply::Directory { .. }, Reply::Value(_)]);
+        Seen::Present(attrs::with(attrs, [Runtime::is_unfinished(is_unfinished)]))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let host = Runtime::read(request.proposed)?.host;
-        let existing = request.prior.or(request.found);
-        let has_default_config = existing.and_then(|seen| Runtime::of(seen).has_default_config());
+        let seen = Runtime::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
         let steps = if host.is_dir() {
             Vec::new()
         } else if lacks_runtime(request) {
             [configure(&host), install(&host)].concat()
-        } else if request.in_flight && has_default_config == Some(true) {
-            // With another configuration, the operator has set up a runtime since the interruption.
+        } else if seen.is_unfinished() == Some(true) {
             install(&host)
         } else {
             Vec::new()
         };
-        let after =
-            attrs::with(request.proposed, [Runtime::has_default_config(has_default_config)]);
+        let after = attrs::with(request.proposed, [Runtime::is_unfinished(false)]);
         let replace = place::moved(request.prior, &after);
         Ok(Planned { replace, ..Planned::new(after, steps) })
     }
@@ -114,7 +116,10 @@ fn lacks_runtime(request: &PlanRequest<'_>) -> bool {
 /// even after a power cut.
 fn configure(host: &Host) -> Vec<Step> {
     let file = WantedFile::new(CONFIG_PATH, 0o644, Content::Plain(CONFIG.as_bytes().into()));
+    let root = || "root".to_owned();
+    let mark = Op::MakeDir { path: MARKER.to_owned(), mode: 0o755, owner: root(), group: root() };
     vec![
+        Step::on(host, mark),
         // A package that was removed leaves its configuration behind.
         Step::on(host, Op::HideFile { path: CONFIG_PATH.to_owned() }),
         Step::on(host, files::write(&file, Expect::Anything)),
@@ -132,5 +137,6 @@ fn install(host: &Host) -> Vec<Step> {
         Step::on(host, Op::DaemonReload),
         unit::unit(host, SERVICE, UnitVerb::Enable),
         unit::unit(host, SERVICE, UnitVerb::Start),
+        Step::on(host, Op::RemoveDir { path: MARKER.to_owned() }),
     ]
 }
