@@ -69,7 +69,7 @@ fn imports(objects: &BTreeMap<InstanceAddr, Stored>, imports: impl Fn(&str) -> b
 }
 
 /// Returns the attributes of the objects, except those that only a create can know, such as which
-/// directories it created.
+/// directories it created, and those that only a refresh reads.
 fn known(objects: &BTreeMap<InstanceAddr, Stored>) -> BTreeMap<String, Json> {
     let one = |(addr, stored): (&InstanceAddr, &Stored)| {
         let mut attributes = stored.record.attributes().clone();
@@ -82,6 +82,7 @@ fn known(objects: &BTreeMap<InstanceAddr, Stored>) -> BTreeMap<String, Json> {
             "visible",
             "cluster_token",
             "etcd_servers",
+            "found_flags",
         ] {
             attributes[made] = Json::Null;
         }
