@@ -125,7 +125,8 @@ attributes! {
         optional other_api_servers: BTreeMap<String, String> = [],
         /// The client URLs of all etcd members. A worker needs none.
         optional endpoints: Vec<String> = [],
-        /// The Kubernetes version, whose binaries must be staged. A node that is behind is upgraded.
+        /// The Kubernetes version, whose binaries must be staged. A node that is behind is
+        /// upgraded.
         optional kubernetes_version: Option<String> = None,
         /// The `checksums` of that version's `data.kubernetes_release`. A node that has other
         /// binaries of the version, such as those of packages, gets the staged ones.

@@ -145,7 +145,7 @@ impl ReadingRequest {
     pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let mut reading = self.read_files(caller).await?;
         if let Some(settings) = &self.settings {
-            let (generated, files, unfinished, (is_ready, config_maps), excused, addons) = tokio::try_join!(
+            let (generated, files, unfinished, api, excused, addons) = tokio::try_join!(
                 self.generate(caller, settings, &reading),
                 digests(caller, settings),
                 unfinished(caller, reading.version.as_deref()),
@@ -153,6 +153,7 @@ impl ReadingRequest {
                 excused(caller),
                 addons_version(caller, &settings.wanted, &reading),
             )?;
+            let (is_ready, config_maps) = api;
             reading.excused = excused;
             reading.upgrade.addons = addons;
             reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };

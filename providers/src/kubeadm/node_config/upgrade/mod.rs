@@ -1,4 +1,5 @@
-//! The version of a node, and the steps that raise it. (kubernetes.io: "Upgrading kubeadm clusters")
+//! The version of a node, and the steps that raise it.
+//! (kubernetes.io: "Upgrading kubeadm clusters")
 //!
 //! A node only notices that it is behind. `machines/upgrade.rs` sees all nodes, and puts their
 //! [`steps`] in order.

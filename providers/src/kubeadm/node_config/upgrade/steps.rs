@@ -117,8 +117,8 @@ impl NodeUpgrade {
 
     /// Upgrades the components.
     ///
-    /// kubeadm puts the old manifests back if a pod does not start. Quorate adds no rollback, because
-    /// the ConfigMaps and the add-ons may have changed, and going back is the operator's decision.
+    /// kubeadm puts the old manifests back if a pod does not start. Quorate adds no rollback: the
+    /// ConfigMaps and the add-ons may have changed, and going back is the operator's decision.
     pub fn components(&self, from: &str, command: KubeadmUpgrade, turn: &NodeTurn) -> Vec<Step> {
         let host = self.host();
         let mut steps = Vec::new();
