@@ -104,6 +104,7 @@ fn unknown_architecture_or_version_is_an_error_before_any_host_changes() {
     succeeds(&workspace, "quorate init");
     assert_refused(&workspace, APPLY, 3, "Kubernetes 1.34.3 for arm64 was not found");
 
+    edit(&workspace, "main.hcl", "arm64", "amd64");
     edit(&workspace, "main.hcl", "1.34.3", "1.34.99");
     for command in ["quorate init", APPLY] {
         assert_refused(&workspace, command, 3, "Kubernetes 1.34.99 for amd64 was not found");
