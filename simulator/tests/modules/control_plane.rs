@@ -190,6 +190,10 @@ async fn unsuitable_hosts_are_refused() {
     }));
     for (host, why) in [(3, "Node belongs to another cluster"), (4, "has kubeadm 1.35.0")] {
         for nodes in [&[("cp0", host)][..], &[("cp0", host), TWO[1]]] {
+            // A single node rebuilds the control plane, which is refused while the old one runs.
+            for old in &hosts[1..3] {
+                old.world().fault = (nodes.len() == 1).then_some((0, HostFault::Unreachable));
+            }
             let refused = refusal(&bench, nodes).await;
             assert!(refused.contains(why), "{refused}");
         }
