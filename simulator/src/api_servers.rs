@@ -84,7 +84,7 @@ impl Inner {
             .files
             .keys()
             .filter(|of| of.starts_with("/etc/kubernetes/pki/") && !of.contains("etcd"))
-            .filter(|path| !path.contains("apiserver"));
+            .filter(|path| !path.contains("apiserver") && !path.ends_with(".yaml"));
         let manifest = world.text(API_SERVER).or(file("kube-apiserver.yaml.stopped"));
         let encryption = manifest.and_then(encryption::mount_in).map(|mount| {
             let text = world.text(&mount.path).unwrap_or_default();
