@@ -22,12 +22,16 @@ const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = tr
 /// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key and
 /// `member_settings`, which is not stored.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 9] = [
+const ACCEPTED: [&str; 13] = [
     "etcd_service.extra_args",
     "etcd_static_pod.extra_args",
     "etcd_static_pod.extra_envs",
     "host_file.content",
+    "kubeadm_cluster.control_plane_files",
     "kubeadm_external_etcd.member_settings",
+    "kubeadm_join.cluster",
+    "kubeadm_node.cluster",
+    "kubeadm_node.control_plane_files",
     "pki_ca.private_key_pem",
     "systemd_service.restart_on",
     "terraform_data.input",
