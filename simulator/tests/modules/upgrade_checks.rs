@@ -1,4 +1,4 @@
-//! Tests what a plan says before an upgrade of Kubernetes, and a restore about a snapshot's version.
+//! Tests what a plan says before a Kubernetes upgrade, and a restore about a snapshot's version.
 
 use std::sync::Arc;
 

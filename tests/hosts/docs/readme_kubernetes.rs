@@ -28,7 +28,7 @@ fn is_created(cluster: &mut SharedCluster) {
 }
 
 /// Cuts the power of cp0, and waits until Kubernetes has noticed. The API can pause for more than
-/// ten seconds, until etcd has a leader and the API servers give up their connections to the member.
+/// ten seconds, until etcd has a leader and the API servers drop their connections to the member.
 fn cut_power() {
     judge::service_keeps_serving(|| {
         lab::lab(&["powercut", "h1"]);

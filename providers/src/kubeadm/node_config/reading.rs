@@ -351,7 +351,7 @@ impl Reading {
         self.next_documents()?.containers.get(Component::ApiServer.name())
     }
 
-    /// Adds what the processes and the other static pods make of the node's files, and its binaries.
+    /// Adds the node's binaries, and what its processes and other static pods make of its files.
     async fn add_effects(
         &mut self,
         caller: &Caller,
