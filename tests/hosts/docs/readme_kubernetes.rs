@@ -76,7 +76,7 @@ fn rebuild_with_one_machine_off(cluster: &mut SharedCluster) {
     let restore = "quorate restore -powered-off=cp1 before-rotation.db";
     let output = cluster.reader.run_expecting(restore, 3);
     println!("{output}");
-    assert_contains(&output, "Apply incomplete: hosts are unreachable");
+    assert_contains(&output, "Apply incomplete: a host is unreachable");
     assert_canary_is_readable(&["h3", "h5"]);
 
     cluster.reinstall(&["h2"]);
