@@ -191,6 +191,10 @@ impl Declared {
             );
             return Err(attrs::invalid(cluster_configuration, detail));
         }
+        if fields.contains_key("apiServer.extraArgs.etcd-servers") {
+            let detail = "Quorate keeps `etcd-servers` at the current members. Remove the flag.";
+            return Err(attrs::invalid(cluster_configuration, detail.to_owned()));
+        }
         if files_of(config).is_sensitive() {
             let detail = "Plans show the paths, so only the content of a file can be sensitive.";
             return Err(attrs::invalid(

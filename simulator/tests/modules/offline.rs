@@ -186,7 +186,16 @@ async fn changes_of_a_control_plane_plan_the_same_offline() {
                    control_plane_endpoint";
     let subnet = "cluster_configuration = { networking = { podSubnet = \"10.9.0.0/16\" } }\n\
                   control_plane_endpoint";
+    let with_flag = |flag: &str| {
+        let input = format!("cluster_configuration = {{ apiServer = {{ extraArgs = {flag} }} }}");
+        config(1, &two).replace("control_plane_endpoint", &(input + "\ncontrol_plane_endpoint"))
+    };
     for (changed, expected) in [
+        (with_flag(r#"{ etcd-prefix = "/other" }"#), "refused: Setting cannot be changed"),
+        (
+            with_flag(r#"{ service-cluster-ip-range = "10.5.0.0/16" }"#),
+            "refused: Setting cannot be changed",
+        ),
         (
             config(1, &two).replace("control_plane_endpoint", setting),
             r#"cp1 Restart(["kube-apiserver"])"#,

@@ -13,6 +13,10 @@ use crate::kube::fields::{self, Fields};
 use crate::kubeadm::declared::{Declared, DeclaredAttrs, is_reconfigurable};
 
 const ENDPOINT: &str = "controlPlaneEndpoint";
+/// Flags that override a subnet, or say where the data is. No gate would notice a wrong one: with
+/// another prefix, an API server is ready, and serves an empty cluster.
+const ADDRESS_FLAGS: [&str; 2] =
+    ["apiServer.extraArgs.etcd-prefix", "apiServer.extraArgs.service-cluster-ip-range"];
 
 /// Refuses to change a setting that kubeadm's phases cannot apply to a running cluster: the control
 /// plane would disagree with its add-ons, kubeconfigs or stored objects. `config_map` is `None` if
@@ -39,7 +43,7 @@ pub(super) fn check(
         (_, None) => return Ok(()),
     };
     for path in fields::differing(&previous, &wanted) {
-        if is_reconfigurable(path) {
+        if is_reconfigurable(path) && !is_address(path) {
             continue;
         }
         // A rebuild generates all files again. Only the restored data and the workers stay.
@@ -57,7 +61,7 @@ pub(super) fn check(
 
 /// Returns true for a field on which the stored objects or the workers depend.
 fn is_address(path: &str) -> bool {
-    path == ENDPOINT || fields::is_in(path, "networking")
+    path == ENDPOINT || fields::is_in(path, "networking") || ADDRESS_FLAGS.contains(&path)
 }
 
 /// Names the attribute to revert for a fixed setting at `path`, whose value was `previous`. The
