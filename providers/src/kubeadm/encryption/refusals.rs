@@ -57,7 +57,7 @@ impl Objection {
             }
             Source::File(_) => format!("the unchanged {current} before the new key"),
         };
-        error.help(format!("First apply with {first}. Then put {key} first."))
+        error.help(format!("First apply with {first}. Then put {:?} first.", key.short_name()))
     }
 
     /// Refuses to remove the key.
