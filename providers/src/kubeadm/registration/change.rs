@@ -56,6 +56,9 @@ impl Registered<'_> {
         if let Some(change) = TaintChange::between(&old, &new) {
             let what = format!("change the taints of {}: {change}", self.node.name);
             let via = self.check_taints(&change)?;
+            if change.added.contains(&Taint::of_control_plane()) {
+                planned.warnings.push(takes_no_pods(&self.node.name));
+            }
             let change = NodeChange::Taint(self.node.name.clone(), change);
             planned.steps.push(Step::on(via, api_client::change_node(change, what)));
         }
@@ -115,6 +118,13 @@ impl Registered<'_> {
         let detail = format!("The flags on {} were changed outside of Quorate.", self.node.name);
         Some(Diagnostic::warning("Kubelet lacks its declared flags", detail).help(edits))
     }
+}
+
+/// Deleting a line is enough to bring kubeadm's taint back, so the diff does not show it.
+fn takes_no_pods(name: &str) -> Diagnostic {
+    let detail = format!("{name} gets the taint {}.", Taint::of_control_plane());
+    Diagnostic::warning("Node will take no new pods", detail)
+        .help("Unless workers can run them, keep `taints = []` in `node_registration`.")
 }
 
 /// Says how to give the flags with these `names` their wanted values, unless they have them.
