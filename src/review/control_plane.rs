@@ -136,7 +136,10 @@ impl KubernetesSummary {
     /// Describes the turns in order. Hundreds of workers that do the same take two lines.
     pub fn turns(&self) -> Vec<String> {
         let mut lines = Vec::new();
-        for alike in self.order.chunk_by(|a, b| a.action == b.action && a.drain == b.drain) {
+        let is_repeated_on_another_node = |turn: &Disruption, next: &Disruption| {
+            turn.name != next.name && turn.action == next.action && turn.drain == next.drain
+        };
+        for alike in self.order.chunk_by(is_repeated_on_another_node) {
             match alike {
                 [first, rest @ ..] if alike.len() > MAX_REPEATED_TURNS => {
                     let names = some_of(rest.iter().map(|turn| &turn.name));
