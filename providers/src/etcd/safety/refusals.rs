@@ -175,7 +175,8 @@ pub(super) fn abandoned_api_server(name: &str) -> Diagnostic {
     );
     let help = "Keep the host in `control_planes` until you have moved its kube-apiserver.yaml out \
                 of /etc/kubernetes/manifests. To remove a member, delete it from `members` and \
-                apply instead of using `destroy -target`.";
+                apply instead of using `destroy -target`. To rename a node, remove it, apply, and \
+                add it again.";
     refusal("Plan would abandon an API server", detail, help)
 }
 
