@@ -86,7 +86,10 @@ impl Rollout {
                 // A kubelet must not take over the pods of another minor version.
                 // (kubernetes.io: "Version Skew Policy")
                 let minor = |version: &str| release_of(version).ok().map(|release| release.minor());
-                (has("kubelet") && minor(from) != minor(to), has(API_SERVER))
+                let is_new_minor = has("kubelet") && minor(from) != minor(to);
+                // Such a kubelet can also recreate the static pods, as 1.34's does after 1.33's.
+                let restarts_static_pods = is_new_minor && node.is_control_plane;
+                (is_new_minor, has(API_SERVER) || restarts_static_pods)
             }
             MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
         };

@@ -182,6 +182,7 @@ impl NodeUpgrade {
             Some(_) => self.kubeadm_upgrade(&["node", WITHOUT_COMPONENTS], &[]),
             None => self.kubeadm_upgrade(&["node"], &[]),
         });
+        before.extend(turn.gate.clone());
         before.extend(turn.drain.clone());
 
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
