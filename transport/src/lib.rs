@@ -246,6 +246,9 @@ impl Look for Hosts {
 #[async_trait::async_trait]
 impl Act for Hosts {
     async fn lock(&self, hosts: &[Host], holder: &Holder) -> Result<(), WorldError> {
+        // The changes begin now, and may end with a kill. The run that resumes them should not
+        // have to hash every binary again.
+        self.binaries.save();
         let Holder { id, who, operation, since, .. } = holder;
         let description = format!("{who} has been running \"quorate {operation}\" since {since}");
         self.lock_all(hosts, &LockHolder { id: id.clone(), description }).await
