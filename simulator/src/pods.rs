@@ -56,6 +56,14 @@ impl Workload {
         self.pods.push(pod);
     }
 
+    /// Lets the pod with this name run on control plane nodes.
+    pub fn tolerate_control_plane(&mut self, name: &str) {
+        for pod in self.pods.iter_mut().filter(|pod| pod["metadata"]["name"] == name) {
+            pod["spec"]["tolerations"] =
+                json!([{ "key": "node-role.kubernetes.io/control-plane" }]);
+        }
+    }
+
     /// Returns the pods of a node.
     pub fn pods_on(&self, node: &str) -> Vec<Json> {
         self.pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).cloned().collect()

@@ -48,8 +48,12 @@ impl Pods {
 
     /// Returns true if any of the pods may tolerate a taint with this key.
     pub fn tolerate(&self, taint: &str) -> bool {
-        let mut keys = self.to_evict.iter().flat_map(|pod| &pod.tolerated);
-        keys.any(|key| key.is_empty() || key == taint)
+        self.to_evict.iter().any(|pod| pod.tolerates(taint))
+    }
+
+    /// Returns true if there are pods, and all of them may tolerate a taint with this key.
+    pub fn all_tolerate(&self, taint: &str) -> bool {
+        !self.to_evict.is_empty() && self.to_evict.iter().all(|pod| pod.tolerates(taint))
     }
 
     /// Names each disruption budget that allows no eviction now, with its pods.
@@ -98,6 +102,10 @@ impl Pod {
                 .collect(),
             blocked_by: budget.map(|budget| text(&budget["metadata"]["name"])),
         }
+    }
+
+    fn tolerates(&self, taint: &str) -> bool {
+        self.tolerated.iter().any(|key| key.is_empty() || key == taint)
     }
 }
 

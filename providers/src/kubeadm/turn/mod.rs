@@ -230,10 +230,14 @@ impl Rollout {
         let own_name = self.survey.registered_name(node);
         let pods = self.survey.pods(node);
         let is_tolerated = |taint: &String| {
+            if own.taints.contains(taint) {
+                return true;
+            }
             // CoreDNS tolerates that one, which makes no room for the other pods.
-            let is_workers_taint = taint != CONTROL_PLANE_TAINT;
-            own.taints.contains(taint)
-                || is_workers_taint && pods.is_some_and(|pods| pods.tolerate(taint))
+            if taint == CONTROL_PLANE_TAINT {
+                return pods.is_some_and(|pods| pods.all_tolerate(taint));
+            }
+            pods.is_some_and(|pods| pods.tolerate(taint))
         };
         let others = self.survey.registered.iter().filter(|(name, _)| *name != own_name);
         others

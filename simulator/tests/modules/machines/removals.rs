@@ -54,6 +54,25 @@ async fn lost_node_and_last_worker_are_not_drained() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_worker_is_drained_if_all_its_pods_tolerate_the_control_plane() {
+    let cluster = Cluster::running().await;
+    cluster.apply(&without(&["worker1"])).await.unwrap();
+    let pods = cluster.simulation.workload(|workload| workload.pods_on("worker0"));
+    let names = pods.iter().map(|pod| pod["metadata"]["name"].as_str().unwrap());
+    let replicas: Vec<&str> = names.filter(|name| name.starts_with("web")).collect();
+    let expected = [
+        "worker0 leaves without a drain: no other node is schedulable",
+        "worker0 is drained (2 pods) and leaves",
+    ];
+    assert_eq!(replicas.len(), expected.len());
+    for (replica, expected) in replicas.into_iter().zip(expected) {
+        cluster.simulation.workload(|workload| workload.tolerate_control_plane(replica));
+        let planned = cluster.bench.plan(&without(&["worker0", "worker1"])).await;
+        assert_eq!(descriptions(&planned.disruptions), [expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_worker_is_drained_after_its_successor_has_joined() {
     let cluster = Cluster::create(&without(&["worker1"])).await;
     cluster.simulation.workload(|workload| workload.add_pod("web", "worker0", Some("ReplicaSet")));
