@@ -68,7 +68,7 @@ impl BuiltinBlock {
 }
 
 /// The blocks that have an instance for each entry of an input: the module, the resource type, the
-/// name and that input. The first that a host has an instance of is why the host is configured.
+/// name and that input.
 const HOST_INPUTS: [(&str, &str, &str, &str); 5] = [
     ("etcd-static-pod", "etcd_static_pod", "member", "members"),
     ("etcd-systemd", "etcd_service", "member", "members"),
@@ -77,23 +77,21 @@ const HOST_INPUTS: [(&str, &str, &str, &str); 5] = [
     ("etcd-systemd", "pki_certificate", "apiserver_etcd_client", "control_planes"),
 ];
 
-/// Returns the module that lists the host `name`, and the input in which it does, judging by these
-/// `objects`.
-pub fn input_with_host<'a>(
+/// Returns the modules that list the host `name`, each with the input in which it does, judging by
+/// these `objects`.
+pub fn inputs_with_host<'a>(
     name: &str,
     objects: &'a [InstanceAddr],
-) -> Option<(&'a ModuleInstance, &'static str)> {
+) -> Vec<(&'a ModuleInstance, &'static str)> {
     let key = Some(Key::Name(name.into()));
+    let mut inputs = Vec::new();
     for (_, kind, block, input) in HOST_INPUTS {
-        let mut entries =
-            objects.iter().filter(|addr| addr.key == key && !addr.module.0.is_empty());
-        if let Some(addr) =
-            entries.find(|addr| *addr.block.kind == *kind && *addr.block.name == *block)
-        {
-            return Some((&addr.module, input));
-        }
+        let entries = objects.iter().filter(|addr| addr.key == key && !addr.module.0.is_empty());
+        let instances =
+            entries.filter(|addr| *addr.block.kind == *kind && *addr.block.name == *block);
+        inputs.extend(instances.map(|addr| (&addr.module, input)));
     }
-    None
+    inputs
 }
 
 /// Returns true if an object belongs to the snapshot job of an etcd module.
@@ -130,9 +128,17 @@ mod tests {
             );
             assert!(text.contains(&format!("variable \"{input}\" {{")), "{module} {input}");
             let objects = [format!("module.a.{kind}.{name}[\"h1\"]").parse().unwrap()];
-            assert_eq!(input_with_host("h1", &objects).map(|(_, input)| input), Some(input));
-            assert_eq!(input_with_host("h2", &objects), None);
+            assert_eq!(inputs_with_host("h1", &objects), [(&objects[0].module, input)]);
+            assert_eq!(inputs_with_host("h2", &objects), []);
         }
+    }
+
+    #[test]
+    fn shared_machine_is_listed_in_both_modules() {
+        let objects = ["etcd.etcd_service.member", "kubernetes.kubeadm_join.control_plane"]
+            .map(|block| format!("module.{block}[\"h1\"]").parse().unwrap());
+        let inputs = inputs_with_host("h1", &objects).into_iter().map(|(_, input)| input);
+        assert_eq!(Vec::from_iter(inputs), ["members", "nodes"]);
     }
 
     #[test]

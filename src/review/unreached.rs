@@ -2,7 +2,7 @@
 
 use quorate_engine::addr::Mode;
 use quorate_engine::plan::{Exclusion, Plan, UnreachableHost};
-use quorate_providers::builtin_block::input_with_host;
+use quorate_providers::builtin_block::inputs_with_host;
 
 use super::row::{Mark, Row};
 use crate::wording::text::count;
@@ -25,10 +25,10 @@ pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
             skipped => format!("{address} is unreachable: {} skipped.", count(skipped, "resource")),
         });
         lines.extend(held_back.iter().cloned());
-        let place = match input_with_host(&host.name, objects) {
-            Some((module, input)) => format!("`{input}` in {module}"),
-            None => "the configuration".to_owned(),
-        };
+        let inputs = inputs_with_host(&host.name, objects).into_iter();
+        let places = Vec::from_iter(inputs.map(|(module, input)| format!("`{input}` in {module}")));
+        let place =
+            if places.is_empty() { "the configuration".to_owned() } else { places.join(" and ") };
         lines.push(format!(
             "Bring {host} back or, if it is permanently lost, remove it from {place}."
         ));
