@@ -82,6 +82,7 @@ fn known(objects: &BTreeMap<InstanceAddr, Stored>) -> BTreeMap<String, Json> {
             "visible",
             "cluster_token",
             "etcd_servers",
+            "unready",
             "found_flags",
         ] {
             attributes[made] = Json::Null;

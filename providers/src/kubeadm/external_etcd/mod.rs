@@ -42,7 +42,7 @@ use crate::rules::no_path;
 use crate::{attrs, import_id};
 
 /// The number of queries per control plane node. See [`Observed::of`].
-const QUERIES_PER_NODE: usize = 5;
+const QUERIES_PER_NODE: usize = 6;
 
 record! {
     /// A host with an API server.
@@ -94,6 +94,8 @@ struct Observed<'r> {
     process: &'r Reply,
     access: &'r Reply,
     ca_key: &'r Reply,
+    /// The kubelet's kubeconfig, which every node has.
+    kubeconfig: &'r Reply,
 }
 
 impl<'r> Observed<'r> {
@@ -101,10 +103,16 @@ impl<'r> Observed<'r> {
     fn of(etcd: &'r UsedEtcd, replies: &'r [Reply]) -> Vec<Observed<'r>> {
         let (per_node, _) = replies.as_chunks::<QUERIES_PER_NODE>();
         let nodes = etcd.real_nodes().zip(per_node);
-        let nodes = nodes.map(|((name, _), [manifest, stopped, process, access, ca_key])| {
-            Observed { name, manifest, stopped, process, access, ca_key }
+        let nodes = nodes.map(|((name, _), replies)| {
+            let [manifest, stopped, process, access, ca_key, kubeconfig] = replies;
+            Observed { name, manifest, stopped, process, access, ca_key, kubeconfig }
         });
         nodes.filter(|node| *node.manifest != Reply::HostMissing).collect()
+    }
+
+    /// Returns true if kubeadm has yet to set up the host, as after a reinstallation.
+    fn is_fresh(&self) -> bool {
+        *self.manifest == Reply::Absent && *self.kubeconfig == Reply::Absent
     }
 
     /// Returns `--etcd-servers`, or `None` if the node has no manifest.
@@ -166,6 +174,8 @@ impl Resource for KubeadmExternalEtcd {
                 node::process_since(host, &[node::API_SERVER], Some(node::MANIFEST)),
                 api_client::access(host),
                 ca_key::ask(host, &etcd),
+                // `Query::File` would claim the file, which belongs to `kubeadm_join`.
+                steps::ask(host, Query::Certificates { path: node::KUBELET_CONF.to_owned() }),
             ]
         };
         etcd.real_nodes().flat_map(queries).collect()
@@ -177,7 +187,8 @@ impl Resource for KubeadmExternalEtcd {
         let by_name = |value: fn(&Observed<'_>) -> Option<String>| -> BTreeMap<String, String> {
             nodes.iter().filter_map(|node| Some((node.name.clone(), value(node)?))).collect()
         };
-        let unready = nodes.iter().filter(|node| !restart::is_ready(node.process, node.access));
+        let set_up = nodes.iter().filter(|node| !node.is_fresh());
+        let unready = set_up.filter(|node| !restart::is_ready(node.process, node.access));
         // The API server of a missing node is taken to run as recorded, so that it keeps a member.
         let mut etcd_servers = UsedEtcd::of(attrs).etcd_servers().unwrap_or_default();
         etcd_servers.retain(|name, _| {
@@ -270,7 +281,7 @@ impl Resource for KubeadmExternalEtcd {
 
         if let Some(prior) = &case.prior {
             planned.warnings.extend(case.wanted.rollback_warning(prior));
-            planned.warnings.extend(case.wanted.stale_api_servers(prior, &case.etcd_servers));
+            planned.warnings.extend(case.stale_api_servers(prior));
         }
         let computed = [
             UsedEtcd::etcd_servers(etcd_servers),
@@ -391,6 +402,38 @@ impl Case {
             }
         }
         servers
+    }
+
+    /// Warns about API servers that miss a membership change because they have no manifest.
+    ///
+    /// Their endpoints are not updated, so they may come back with only those of removed members.
+    fn stale_api_servers(&self, prior: &UsedEtcd) -> Option<Diagnostic> {
+        let mut names = Vec::new();
+        for (name, node) in self.wanted.real_nodes() {
+            // A new or reinstalled node joins with the new endpoints.
+            if !prior.has_node_on(&node.host) || !self.unready.contains(name) {
+                continue;
+            }
+            // This plan updates it.
+            if self.etcd_servers.contains_key(name) {
+                continue;
+            }
+            if self.wanted.servers(node) != prior.servers(node) {
+                names.push(name.as_str());
+            }
+        }
+        if names.is_empty() {
+            return None;
+        }
+        let detail = format!(
+            "These API servers are not running during the membership change: {}.",
+            names.join(", ")
+        );
+        let warning = Diagnostic::warning("API servers keep their previous etcd endpoints", detail);
+        Some(warning.help(help!(
+            "Run `{}` as soon as they are running again.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        )))
     }
 
     /// Returns true if kubeadm's ConfigMap needs an update even if no API server restarts.
@@ -521,42 +564,6 @@ impl UsedEtcd {
             key_file: self.key_file.clone(),
         };
         api_client::set_etcd(host, Some(external))
-    }
-
-    /// Warns about API servers that miss a membership change because they are not `running`.
-    ///
-    /// Their endpoints are not updated, so they may come back with only those of removed members.
-    fn stale_api_servers(
-        &self,
-        prior: &UsedEtcd,
-        running: &BTreeMap<String, String>,
-    ) -> Option<Diagnostic> {
-        let mut names = Vec::new();
-        for (name, node) in self.real_nodes() {
-            // A new node joins with the new endpoints.
-            if !prior.has_node_on(&node.host) {
-                continue;
-            }
-            // This plan updates it.
-            if running.contains_key(name) {
-                continue;
-            }
-            if self.servers(node) != prior.servers(node) {
-                names.push(name.as_str());
-            }
-        }
-        if names.is_empty() {
-            return None;
-        }
-        let detail = format!(
-            "These API servers are not running during the membership change: {}.",
-            names.join(", ")
-        );
-        let warning = Diagnostic::warning("API servers keep their previous etcd endpoints", detail);
-        Some(warning.help(help!(
-            "Run `{}` as soon as they are running again.",
-            Quorate::Apply.scope(Scope::AsWritten)
-        )))
     }
 
     /// Returns true if any member runs on a control plane node.

@@ -26,7 +26,8 @@ fn replies(config: &Value) -> Vec<Reply> {
     let manifest = format!("--etcd-servers={}", etcd.servers(&etcd.control_planes["a"]));
     let ready = Reply::Http { status: 200, body: b"ok".as_slice().into() };
     let manifest = file_reply(manifest.as_bytes(), 0o600);
-    let node = [manifest, Reply::Absent, Reply::Processes(vec![1]), ready, Reply::Absent];
+    let (process, kubeconfig) = (Reply::Processes(vec![1]), Reply::Value("".into()));
+    let node = [manifest, Reply::Absent, process, ready, Reply::Absent, kubeconfig];
     [node.clone(), node].concat()
 }
 
@@ -125,6 +126,17 @@ fn remaining_node_is_restarted_without_a_refresh_even_if_it_is_renamed() {
         attrs::with(&config(&["3"], "next"), [("control_planes", Value::object([("c", node)]))]);
     let planned = crate::testing::plan(&KubeadmExternalEtcd, &next, Some(&created.after)).unwrap();
     assert_eq!(restarted_hosts(&planned), ["a"]);
+}
+
+#[test]
+fn stopped_api_server_misses_a_membership_change_but_a_reinstalled_node_does_not() {
+    let (from, to) = (config(&["3"], "ca"), config(&["3", "4"], "ca"));
+    for (kubeconfig, warnings) in [(Reply::Value("".into()), 1), (Reply::Absent, 0)] {
+        let mut found = replies(&from);
+        found[..QUERIES_PER_NODE].fill(Reply::Absent);
+        found[QUERIES_PER_NODE - 1] = kubeconfig;
+        assert_eq!(plan(&from, &found, &to, false).unwrap().warnings.len(), warnings);
+    }
 }
 
 #[test]
