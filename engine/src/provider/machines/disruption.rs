@@ -41,6 +41,8 @@ pub enum MachineAction {
     },
     /// The machine reboots.
     Reboot,
+    /// The machine becomes a node, in a plan that removes another.
+    Join,
     /// The node leaves its cluster.
     Remove,
 }
@@ -108,6 +110,7 @@ impl Disruption {
                 format!("upgrades {} from {from} to {to}", programs.join(", "))
             }
             MachineAction::Reboot => "reboots".to_owned(),
+            MachineAction::Join => "joins".to_owned(),
             MachineAction::Remove => "leaves".to_owned(),
         };
         match &self.drain {

@@ -60,6 +60,7 @@ impl Machines for RollingMachines {
                 _ => {}
             }
         }
+        planner.describe_successors();
         planner.finish()
     }
 

@@ -191,6 +191,19 @@ impl<'a> Planner<'a> {
         self.result.protections.push((job, protection));
     }
 
+    /// Shows when new nodes join a cluster that others leave, since its capacity depends on that.
+    pub(super) fn describe_successors(&mut self) {
+        for rollout in self.clusters.iter().filter(|rollout| !rollout.leaving.is_empty()) {
+            for (job, host) in setups(self.plan) {
+                let Some(node) = rollout.joining.iter().find(|node| node.host == *host) else {
+                    continue;
+                };
+                let turn = rollout.turn(node, MachineAction::Join, Attempt::First);
+                self.result.disruptions.push((job, turn.disruption));
+            }
+        }
+    }
+
     fn describe_removal(
         &mut self,
         object: &ObjectChange<'_>,

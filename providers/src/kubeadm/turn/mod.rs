@@ -91,6 +91,7 @@ impl Rollout {
                 let restarts_static_pods = is_new_minor && node.is_control_plane;
                 (is_new_minor, has(API_SERVER) || restarts_static_pods)
             }
+            MachineAction::Join => (false, false),
             MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
         };
         let mut disruption = Disruption::new(node.name.clone(), action);

@@ -76,7 +76,9 @@ async fn only_worker_is_drained_if_all_its_pods_tolerate_the_control_plane() {
 async fn only_worker_is_drained_after_its_successor_has_joined() {
     let cluster = Cluster::create(&without(&["worker1"])).await;
     cluster.simulation.workload(|workload| workload.add_pod("web", "worker0", Some("ReplicaSet")));
-    cluster.apply(&without(&["worker0"])).await.unwrap();
+    let planned = cluster.bench.apply(&without(&["worker0"])).await;
+    let order = ["worker1 joins", "worker0 is drained (1 pod) and leaves"];
+    assert_eq!(descriptions(&planned.disruptions), order);
     assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("worker1")).len(), 1);
 }
 
