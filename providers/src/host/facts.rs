@@ -88,7 +88,6 @@ record! {
         kubelet_drop_ins: Option<Vec<String>>,
         listeners: Option<BTreeMap<String, Listener>>,
         free_mib: Option<i64>,
-        room_for_copy: Option<bool>,
     }
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::scope::{Extent, PlanOptions};
-use quorate_engine::value::Value;
 use quorate_simulator::{Simulation, fake_hosts};
 use quorate_transport::fake::{Fake, HostFault};
 use tokio::sync::OnceCell;
@@ -13,7 +12,6 @@ use tokio::sync::OnceCell;
 use crate::Bench;
 use crate::cluster::{healthy_host, simulated};
 use crate::fixture::Fixture;
-use crate::nodes::set_fact;
 use crate::releases::unmanaged_inputs;
 
 pub(crate) const ALL: [(&str, &str); 5] = [
@@ -499,7 +497,9 @@ async fn member_is_replaced_only_if_a_second_copy_of_its_data_fits() {
     let member = "module.etcd.etcd_static_pod.member[\"infra1\"]".parse().unwrap();
     let replace = PlanOptions { replace: [member].into(), ..PlanOptions::default() };
     for has_room in [true, false] {
-        set_fact(&hosts[1], "readiness", Value::object([("room_for_copy", has_room.into())]));
+        let free = if has_room { 9_000_000_000 } else { 150_000_000 };
+        let disk = quorate_engine::world::Disk { free, free_inodes: None };
+        hosts[1].world().disks = [("/var".to_owned(), disk)].into();
         let error = bench.attempt(&hcl, replace.clone(), false).await.err().unwrap_or_default();
         assert_eq!(error.contains("Not enough disk space"), !has_room, "{error}");
     }

@@ -70,7 +70,6 @@ facts() {
     if [ ! -d "$d" ]; then d=/var/lib; fi
     d=$(df -Pk "$d" 2>/dev/null)
     printf 'free %s\n' "${d##*"$NL"}"
-    printf 'data %s\n' "$(du -sk /var/lib/etcd/member 2>/dev/null)"
     if [ -d /run/systemd/system ]; then printf 'init systemd\n'; fi
     if [ -f /sys/fs/cgroup/cgroup.controllers ]; then printf 'cgroup 2\n'; else printf 'cgroup 1\n'; fi
     nearest /usr/local/bin

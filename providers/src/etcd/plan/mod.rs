@@ -347,7 +347,6 @@ impl<'r> MemberPlan<'r> {
 
         let joins_cluster = !first_start.member_changes.is_empty();
         if joins_cluster {
-            preflight::check_space_for_copy(self.request.config, &self.member.data_dir)?;
             prepare_host.extend(self.set_aside_data_at_new_location());
             // Pull the image first: the cluster waits for a learner once it is added.
             prepare_host.extend(self.runner.fetch(self.wanted, self.host));

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, SocketAddr};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Disk, Host, Query, Reply};
 
@@ -70,7 +69,8 @@ fn clock_skew(facts: &Facts) -> Option<String> {
 
 fn low_disk_space(facts: &Facts, member: &EtcdMember) -> Option<String> {
     let free = facts.readiness.as_ref()?.free_mib.filter(|free| *free < MIN_FREE_MIB)?;
-    member.data_dir.starts_with("/var/lib/").then(|| {
+    // Another directory may be on another disk, which `small_disk` measures.
+    (member.data_dir == DATA_DIR).then(|| {
         format!("there is too little space for {} (less than {} MiB)", member.data_dir, free + 64)
     })
 }
@@ -104,28 +104,6 @@ pub fn lack_of_space(host: &Host, path: &str, disk: &Disk, needed: u64) -> Optio
     );
     let help = "Enlarge the disk, or free some space.";
     Some(Diagnostic::error("Not enough disk space", detail).help(help))
-}
-
-/// Refuses to create a member if its new data does not fit next to the data being set aside.
-pub(crate) fn check_space_for_copy(config: &Value, data_dir: &str) -> Result<(), Refusal> {
-    // The facts of a host cover only the default data directory.
-    if data_dir != DATA_DIR {
-        return Ok(());
-    }
-    let readiness = Facts::about(config).and_then(|facts| facts.readiness);
-    let is_known_to_be_full = readiness.is_some_and(|host| host.room_for_copy == Some(false));
-    if !is_known_to_be_full {
-        return Ok(());
-    }
-    let detail = format!(
-        "{data_dir} contains member data that would be set aside, and the disk has no space for \
-         the new data next to it. Nothing was changed."
-    );
-    let help = format!(
-        "Enlarge the disk or free some space. Earlier changes may have left unused directories \
-         named {data_dir}/member-TIME."
-    );
-    Err(Diagnostic::error("Not enough disk space", detail).help(help).into())
 }
 
 /// Reports a copy of the manifest, which the kubelet would treat as a second pod of the same name.

@@ -34,7 +34,6 @@ pub fn value<'a>(
         ("kubelet_drop_ins", texts(drop_ins(files))),
         ("listeners", Value::map(listener_type, listeners)),
         ("free_mib", free.map_or(Value::Null(Type::Number), Value::from)),
-        ("room_for_copy", has_space_for_copy(&values_of("free"), &values_of("data")).into()),
     ])
 }
 
@@ -71,15 +70,6 @@ fn drop_ins(files: &BTreeMap<String, String>) -> Vec<&str> {
 fn free_mib(line: &str) -> Option<i64> {
     let kib: i64 = line.split_whitespace().nth(3)?.parse().ok()?;
     Some((kib / 1024 / STEP_MIB * STEP_MIB).min(ENOUGH_MIB))
-}
-
-/// True unless the existing member data is larger than the free space. Both are in KiB.
-fn has_space_for_copy(free: &[&str], data: &[&str]) -> bool {
-    let kib = |lines: &[&str], at| lines.first()?.split_whitespace().nth(at)?.parse::<u64>().ok();
-    match (kib(free, 3), kib(data, 0)) {
-        (Some(free), Some(data)) => data < free,
-        _ => true,
-    }
 }
 
 /// Parses the address and the process from a line of `ss` (which requires iproute2), such as `0 128
@@ -166,11 +156,5 @@ mod tests {
         assert_eq!(free_mib("/dev/sda1 100000 1 300000 1% /"), Some(256));
         assert_eq!(free_mib("overlay 999999999 1 99999999 1% /"), Some(ENOUGH_MIB));
         assert_eq!(free_mib(""), None);
-        let df = ["/dev/sda1 100000 1 300000 1% /"];
-        for (data, expected) in
-            [(&["299999"][..], true), (&["300001"], false), (&[""], true), (&[], true)]
-        {
-            assert_eq!(has_space_for_copy(&df, data), expected, "{data:?}");
-        }
     }
 }
