@@ -11,7 +11,7 @@ use super::member_checks::{self as member, Cause};
 use super::problem::Problem;
 use super::view::View;
 use super::{
-    cluster_checks as cluster, host_checks as host, kubernetes_checks as kubernetes, node_checks,
+    cluster_checks as cluster, host_checks as host, kubeadm_reset, kubernetes_checks as kubernetes, node_checks,
     process_checks, quorum, recommendations, start_checks,
 };
 
@@ -572,6 +572,14 @@ pub const CHECKS: &[Check] = &[
         meaning: "The cluster has no [scheduled \
                   snapshots](backup-and-restore.md#schedule-snapshots).",
         run: recommendations::no_backups,
+    },
+    Check {
+        name: "exposed_to_kubeadm_reset",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "`kubeadm reset` would delete the data of a member that [shares its \
+                  machine](kubernetes.md#create-a-cluster-on-three-machines) with a node.",
+        run: kubeadm_reset::of_status,
     },
     Check {
         name: "no_compaction",

@@ -9,6 +9,7 @@ mod earlier_data;
 mod evidence;
 pub mod hashkv;
 mod host_checks;
+mod kubeadm_reset;
 mod kubernetes_checks;
 mod member_checks;
 mod new_disks;

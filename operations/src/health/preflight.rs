@@ -23,7 +23,7 @@ use quorate_providers::kubeadm::binaries;
 use quorate_providers::kubeadm::upgrade_checks;
 use quorate_transport::path::parent;
 
-use super::{new_disks, new_nodes, stale_ca_keys};
+use super::{kubeadm_reset, new_disks, new_nodes, stale_ca_keys};
 
 const FIREWALL: &str = "Open the peer port and the client port between the members, in the hosts' \
                         firewall (ufw, firewalld, nftables) and in any on the network.";
@@ -113,6 +113,7 @@ pub(super) async fn of_plan(
     errors.extend(overlaps);
     errors.extend(stale_keys);
     errors.extend(mixed_default_images(objects));
+    errors.extend(kubeadm_reset::of_plan(objects));
     errors.extend(upgrade_checks::preflight::check(look, objects).await);
     errors
 }

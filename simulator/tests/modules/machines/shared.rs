@@ -215,6 +215,16 @@ async fn cluster_is_rebuilt_while_one_machine_is_off() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn plan_that_exposes_the_data_to_kubeadm_reset_warns() {
+    const WARNING: &str = "kubeadm reset would delete etcd data";
+    let cluster = Cluster::shared().await;
+    assert!(!text(&cluster.bench.plan(&config(&REPLACED)).await.diagnostics).contains(WARNING));
+    let exposed = config(&THREE).replace("/var/lib/quorate-etcd", "/var/lib/etcd");
+    assert!(text(&cluster.bench.apply(&exposed).await.diagnostics).contains(WARNING));
+    assert!(!text(&cluster.bench.plan(&exposed).await.diagnostics).contains(WARNING));
+}
+
+#[tokio::test(start_paused = true)]
 async fn cluster_is_destroyed() {
     let cluster = Cluster::shared().await;
     cluster.bench.run(&config(&THREE), Goal::Destroy, true).await;
