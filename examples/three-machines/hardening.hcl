@@ -10,6 +10,9 @@ locals {
       audit-policy-file   = "/etc/kubernetes/audit/policy.yaml"
       profiling           = false
       tls-cipher-suites   = join(",", local.cipher_suites)
+
+      # Ends open watches at a restart. Otherwise they hold up the API server until it is killed.
+      shutdown-watch-termination-grace-period = "5s"
     }
     extraVolumes = [
       {

@@ -104,6 +104,7 @@ const KUBERNETES_FLAGS: &[&str] = &[
     "node-monitor-period",
     "request-timeout",
     "shutdown-delay-duration",
+    "shutdown-watch-termination-grace-period",
     "terminated-pod-gc-threshold",
     "v",
     "watch-cache-sizes",

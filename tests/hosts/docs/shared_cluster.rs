@@ -126,17 +126,15 @@ impl SharedCluster {
     }
 
     /// With the default deadlines, the leaders of etcd and Kubernetes change on an overloaded
-    /// machine. Open watches would also delay each restart of an API server by 30 seconds.
+    /// machine.
     fn tolerate_busy_machine(&self) {
         const LEASES: &str = "leader-elect-lease-duration = \"60s\", \
             leader-elect-renew-deadline = \"50s\", leader-elect-retry-period = \"5s\"";
-        const WATCHES: &str = "shutdown-watch-termination-grace-period = \"1s\"";
         let heartbeats = "extra_args = { heartbeat-interval = 250, election-timeout = 2500 }";
         self.reader.configure("etcd", heartbeats);
         let path = self.workspace.work().join("hardening.hcl");
         let text = fs::read_to_string(&path).unwrap();
         let text = text.replace("{ profiling", &format!("{{ {LEASES}, profiling"));
-        let text = text.replace("audit-log-maxage", &format!("{WATCHES}\naudit-log-maxage"));
         fs::write(path, text).unwrap();
     }
 
