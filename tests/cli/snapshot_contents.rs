@@ -60,6 +60,21 @@ fn damaged_snapshot_is_refused_by_every_command() {
 }
 
 #[test]
+fn preallocated_space_of_a_member_is_not_counted_as_free() {
+    let workspace = without_configuration();
+    let mut database = BEFORE[..BEFORE.len() - 32].to_vec();
+    database.resize(16 << 20, 0);
+    fs::write(path(&workspace, "db"), database).unwrap();
+    let [of_snapshot, of_database] = ["before.db", "db"].map(|file| {
+        let printed = succeeds(&workspace, &format!("quorate snapshot show {file}"));
+        printed.lines().find(|line| line.starts_with("Mostly")).unwrap().to_owned()
+    });
+    assert_eq!(of_database, of_snapshot);
+    let json = succeeds(&workspace, "quorate snapshot show db -json");
+    assert!(!json.contains(&(16 << 20).to_string()), "{json}");
+}
+
+#[test]
 fn export_is_recorded_in_the_history() {
     let workspace = applied(CLUSTER);
     fs::write(path(&workspace, "s.db"), BEFORE).unwrap();

@@ -24,7 +24,7 @@ use super::backup::snapshot_file::{OpenSnapshot, Revision};
 pub fn usage_of(snapshot: &OpenSnapshot) -> Result<Usage, Diagnostic> {
     let mut tally = Tally::default();
     let used = snapshot.scan(|revision| tally.add(revision))?;
-    Ok(tally.finish(snapshot.size, used))
+    Ok(tally.finish(snapshot.database_size(), used))
 }
 
 /// Compares the current values of two snapshots.

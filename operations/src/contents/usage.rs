@@ -63,7 +63,7 @@ pub enum Cause {
 /// What fills a database.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
-    /// The size of the file in bytes.
+    /// The size of the database in bytes.
     pub size: u64,
     /// The size of the pages without keys. Nearly all are free; a few have leases, users and so on.
     pub free_bytes: u64,
@@ -146,7 +146,7 @@ impl Tally {
         self.keys.entry(revision.key.into()).or_default().add(revision);
     }
 
-    /// `size` is that of the file, and `used` that of the pages with revisions, in bytes.
+    /// `size` is that of the database, and `used` that of the pages with revisions, in bytes.
     pub fn finish(self, size: u64, used: u64) -> Usage {
         let grouping = Grouping::of(&self.keys);
         let mut total = Totals::default();

@@ -52,6 +52,12 @@ impl OpenSnapshot {
         Ok(OpenSnapshot { name, size, sha256, revision, has_checksum, database })
     }
 
+    /// Returns the size in bytes that counts toward etcd's quota. A member's own file is longer,
+    /// because bbolt extends it ahead of its pages.
+    pub fn database_size(&self) -> u64 {
+        if self.has_checksum { self.size } else { self.database.size }
+    }
+
     /// Calls `visit` with each revision, oldest first. Returns the size in bytes of their pages.
     ///
     /// # Errors
