@@ -7,6 +7,7 @@ use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::etcd::{EtcdRelease, KnownMember};
+use quorate_providers::pki::shortened_lifetime;
 use serde::Serialize;
 
 use super::access::is_routine;
@@ -326,7 +327,7 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
         _ if object.change.restarts_members() => {
             (Reconfigure, "Restart the kubelet, and with it etcd")
         }
-        ("pki_certificate", _) if after.is_some() => (Certificates, "Issue new certificates"),
+        ("pki_certificate", _) if after.is_some() => return Some(new_certificate(before, after?)),
         ("pki_crl", _) => (Revocation, "Change the list of revoked certificates"),
         (_, Some(BuiltinBlock::FirewallRules)) if after.is_none() => {
             (Firewall, "Remove the firewall rules")
@@ -340,6 +341,18 @@ fn of_object(object: &PlannedObject) -> Option<Described> {
         _ => (Snapshots, "Update the snapshot job"),
     };
     Some((kind, text.to_owned()))
+}
+
+/// Whoever has inherited certificates that last for decades has no job that renews them.
+fn new_certificate(before: Option<&Value>, after: &Value) -> Described {
+    let text = match before.and_then(|before| shortened_lifetime(before, after)) {
+        Some((previous, next)) => format!(
+            "Issue new certificates that last {next} days instead of {previous}. Schedule their \
+             renewal: see docs/certificates.md"
+        ),
+        None => "Issue new certificates".to_owned(),
+    };
+    (Certificates, text)
 }
 
 /// Describes a change of the bucket to which an `etcd_cluster` uploads its snapshots.
@@ -357,4 +370,25 @@ fn upload_url(cluster: &Value) -> Option<String> {
     let bucket = text(s3, "bucket").unwrap_or("…");
     let prefix = text(s3, "prefix").unwrap_or("…");
     Some(format!("s3://{bucket}/{prefix}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn certificate_that_replaces_a_much_longer_one_needs_renewals() {
+        let after = Value::object([("validity_hours", Value::from(8760))]);
+        for (not_after, expected) in [
+            ("2027-01-01T00:05:00Z", "Issue new certificates"),
+            ("2126-01-01T00:00:00Z", "Issue new certificates that last 365 days instead of 36524"),
+        ] {
+            let before = Value::object([
+                ("not_before", Value::from("2026-01-01T00:00:00Z")),
+                ("not_after", Value::from(not_after)),
+            ]);
+            let (_, text) = new_certificate(Some(&before), &after);
+            assert_eq!(text.split('.').next(), Some(expected));
+        }
+    }
 }

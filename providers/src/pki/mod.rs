@@ -29,6 +29,7 @@ pub use removed_ca::is_trusted_again;
 pub(crate) use renewal::key_problem;
 pub use renewal_window::RenewalWindow;
 pub use signer::{CommandFailure, FailureCause, SignCommand, Signers};
+pub use validity::shortened_lifetime;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;

@@ -135,6 +135,13 @@ pub(super) fn lifetime_note(prior: &Value, wanted: &Value, ca: &Value) -> Option
     ))
 }
 
+/// Returns the lifetimes of a certificate and of its successor in days, if that has less than half.
+pub fn shortened_lifetime(before: &Value, after: &Value) -> Option<(i64, i64)> {
+    let previous = Validity::of(before, 0)?.total;
+    let next = Lifetime::of(after).validity_hours()?;
+    (next < previous.whole_hours() / 2).then(|| (previous.whole_days(), next / 24))
+}
+
 /// The validity period of a certificate and how much of it is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Validity {
