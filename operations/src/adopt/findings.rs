@@ -8,6 +8,7 @@ use quorate_providers::etcd::runner::systemd::DROP_IN_HELP;
 use quorate_providers::etcd::spec::flags::EtcdImage;
 use quorate_providers::etcd::spec::lint;
 use quorate_providers::etcd::spec::listeners::{self, Listener};
+use quorate_providers::etcd::topology::kubespray;
 use quorate_providers::kube::pod::ParsedPod;
 use quorate_providers::kube::version::KubernetesVersion;
 use quorate_providers::pki::RenewalWindow;
@@ -36,6 +37,7 @@ impl RunningCluster {
             self.unpreserved_settings(),
             self.no_snapshot_timer(),
             self.unconfirmed_paths(),
+            self.owned_by_kubespray(),
         ];
         let open_listeners = self.members.iter().filter_map(|member| {
             listeners::warning(&member.name, &Listener::all(&member.process.flags))
@@ -48,6 +50,21 @@ impl RunningCluster {
             rows(member).into_iter().map(|row| format!("\n  {}: {row}", member.reached_at))
         });
         Some(rows.collect::<String>()).filter(|rows| !rows.is_empty())
+    }
+
+    fn owned_by_kubespray(&self) -> Option<Diagnostic> {
+        let has_its_unit = |member: &RunningMember| {
+            let paths = member.unit.iter().flat_map(|unit| &unit.files);
+            paths.filter_map(|path| member.text(path)).any(kubespray::has_written)
+        };
+        if !self.members.iter().any(has_its_unit) {
+            return None;
+        }
+        let detail = "Its next run would put back its own unit, settings and binary. After an \
+                      upgrade by Quorate, etcd would then stay down. Quorate leaves Kubespray's \
+                      control plane alone.";
+        let warning = Diagnostic::warning("Kubespray manages this cluster", detail);
+        Some(warning.help(kubespray::KEEP_AWAY))
     }
 
     /// Warns about stray key copies, which kubeadm's external etcd guide leaves on the first host.

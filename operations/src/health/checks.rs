@@ -228,6 +228,14 @@ pub const CHECKS: &[Check] = &[
         run: node_checks::down,
     },
     Check {
+        name: "kubespray_returned",
+        severity: Warning,
+        in_plan: true,
+        meaning: "[Kubespray](adopt.md#keep-kubespray-away-from-etcd) has replaced the unit of a \
+                  member that Quorate manages.",
+        run: host::kubespray_returned,
+    },
+    Check {
         name: "member_killed",
         severity: Warning,
         in_plan: false,

@@ -1,7 +1,7 @@
 //! The checks of a member's own host: its disks, its data and its files.
 
 use quorate_engine::addr::ModuleInstance;
-use quorate_engine::advice::{Argument, Quorate, help};
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::provider::Remains;
 use quorate_engine::world::{Disk, Reply};
@@ -9,6 +9,7 @@ use quorate_providers::advice::rebuild_command;
 use quorate_providers::etcd::plan::preflight::MIN_FREE_BYTES;
 use quorate_providers::etcd::spec::listeners;
 use quorate_providers::etcd::topology::former_member::Returned;
+use quorate_providers::etcd::topology::kubespray;
 use quorate_providers::etcd::topology::observation::Observation;
 use quorate_providers::units::size;
 use quorate_transport::path::below;
@@ -154,6 +155,26 @@ pub(super) fn no_bootstrap_guard(observed: &Observation) -> Option<Problem> {
         Quorate::Apply
     );
     Some(Problem::new("No bootstrap guard", detail, help))
+}
+
+pub(super) fn kubespray_returned(view: &View<'_>) -> Vec<Problem> {
+    // An interrupted takeover may not have replaced the unit yet.
+    let taken_back = view.observations.iter().filter(|observed| observed.has_unit_of_kubespray);
+    let members = taken_back.map(|observed| &observed.member).filter(|member| !member.is_changing);
+    let members: Vec<&MemberHost> = members.collect();
+    let Some(first) = members.first() else { return Vec::new() };
+    let names: Vec<&str> = members.iter().map(|member| member.name.as_str()).collect();
+    let detail = format!(
+        "Kubespray has replaced the unit of {}. That unit starts Kubespray's etcd, which cannot \
+         read the data of a later release.",
+        names.join(", ")
+    );
+    let help = help!(
+        "Keep the data, and run `{}` to put back Quorate's files. {}",
+        Quorate::Apply,
+        Help::from(kubespray::KEEP_AWAY)
+    );
+    vec![Problem::new("Kubespray has taken etcd back", detail, help).seen_by(first)]
 }
 
 pub(super) fn former_member_serving(returned: &Returned<'_>) -> Option<Problem> {

@@ -24,6 +24,7 @@ use crate::etcd::spec::listeners::Listener;
 use crate::etcd::spec::member::{Inputs, Lifecycle, is_learner};
 use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
+use crate::host::keep_existing::KeepExistingConfig;
 use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
 
@@ -90,6 +91,8 @@ pub struct MemberHost {
     pub guard_drop_in: Option<Query>,
     /// The path of a static pod's manifest, which `kubeadm upgrade` may have replaced.
     pub manifest: Option<String>,
+    /// The path of the unit that Quorate has written, unless the member keeps its own.
+    pub managed_unit: Option<String>,
     /// The unit that loads the firewall rules, if there are any.
     pub firewall_unit: Option<String>,
     /// True if the member has auto-compaction, or is a static pod, which Kubernetes compacts.
@@ -148,6 +151,7 @@ impl MemberHost {
             lacks_bootstrap_guard: !runner::has_bootstrap_guard(member),
             guard_drop_in,
             manifest: manifest_path(member),
+            managed_unit: managed_unit(member),
             has_secret_settings: has_secret_settings(member),
             firewall_unit: Lifecycle::of(member).firewall().map(|firewall| firewall.unit),
             expects_compaction: is_compacted_by_kubernetes || has_auto_compaction,
@@ -188,6 +192,7 @@ impl MemberHost {
             lacks_bootstrap_guard: false,
             guard_drop_in: None,
             manifest: None,
+            managed_unit: None,
             firewall_unit: None,
             expects_compaction: true,
             wal_dir: None,
@@ -238,6 +243,13 @@ fn has_secret_settings(member: &Value) -> bool {
     let names = [Names::<Inputs>::extra_args, Names::<Inputs>::extra_envs];
     let mut settings = names.into_iter().filter_map(|name| member.attr(name));
     settings.any(|setting| setting.has_sensitive() || !setting.is_wholly_known())
+}
+
+fn managed_unit(member: &Value) -> Option<String> {
+    if KeepExistingConfig::of(member).keep_existing_config() == Some(true) {
+        return None;
+    }
+    Some(format!("/etc/systemd/system/{}", systemd::unit_of(member)?))
 }
 
 fn manifest_path(member: &Value) -> Option<String> {

@@ -5,6 +5,7 @@ pub mod exchange;
 pub(super) mod expected;
 pub mod former_member;
 pub(super) mod known_member;
+pub mod kubespray;
 pub mod managed_cluster;
 pub mod member_host;
 pub mod member_state;

@@ -9,7 +9,7 @@ use super::exchange::{Ask, ask_one, in_one_round_trip};
 use super::member_host::MemberHost;
 use super::member_state::MemberState;
 use super::requirement::{check, tools};
-use super::running_flags;
+use super::{kubespray, running_flags};
 use crate::attrs;
 use crate::etcd::runner::{bootstrap_guard, is_guarded};
 use crate::etcd::spec::flags::{Ports, https};
@@ -32,6 +32,8 @@ pub struct Observation {
     pub denials: Vec<Reply>,
     /// True if the member could bootstrap again after losing its data.
     pub lacks_bootstrap_guard: bool,
+    /// True if Kubespray has replaced the unit that Quorate wrote.
+    pub has_unit_of_kubespray: bool,
     /// The file systems of the data directory and the WAL directory, by directory.
     pub disks: Vec<(String, Disk)>,
     /// The directory of the scheduled snapshots, and its file system.
@@ -111,6 +113,7 @@ impl Observation {
             listeners: listeners(member, ask),
             denials,
             lacks_bootstrap_guard: lacks_guard || has_ineffective_drop_in,
+            has_unit_of_kubespray: has_unit_of_kubespray(member, ask),
             disks: location.storage().filter_map(|path| disk(path, ask)).collect(),
             snapshot_disk: member.snapshot_dir.as_ref().and_then(|path| disk(path, ask)),
             other_owners: other_owners(member, ask),
@@ -161,6 +164,14 @@ fn listeners(member: &MemberHost, ask: &mut Ask<'_>) -> Vec<Listener> {
         }
     }
     listeners
+}
+
+fn has_unit_of_kubespray(member: &MemberHost, ask: &mut Ask<'_>) -> bool {
+    let Some(path) = member.managed_unit.clone() else { return false };
+    let Reply::File(file) = ask(Query::File { path, content: WantContent::Always }) else {
+        return false;
+    };
+    file.content.is_some_and(|unit| kubespray::has_written(&String::from_utf8_lossy(&unit)))
 }
 
 /// Returns the flags in a manifest, or `None` if it is missing or invalid.
