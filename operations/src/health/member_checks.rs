@@ -10,11 +10,13 @@ use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::world::{EndedRun, Ending, Firewall, Query, Stall};
 use quorate_providers::advice::{Advice, REPAIR_GUIDE, rebuild_command};
+use quorate_providers::etcd::spec::flags::host_of;
 use quorate_providers::kubelet::failure_log::quotes::{self, SIGKILL};
+use quorate_transport::sh;
 
 use super::evidence::{Evidence, StoredData, is_kill};
 use super::host_checks::{mount_missing, wrong_owner};
-use super::peer_links::{Outcome, blocked, command_to_open};
+use super::peer_links::{Link, Outcome, blocked, command_to_open};
 use super::problem::Problem;
 use super::status::MemberHost;
 use super::view::View;
@@ -240,6 +242,12 @@ fn not_identified(evidence: &Evidence<'_>) -> Problem {
         Ok(()) => format!("{name} responds on its own host, but is not healthy in its cluster."),
     };
     let log = read_log(member);
+    // Neither `apply` nor a start does anything for a member that runs.
+    if evidence.runs_steadily() && evidence.runs.process.is_some() {
+        let suspects = network_advice(evidence).unwrap_or_default();
+        let help = format!("Fix any other finding first. {log}{suspects}");
+        return Problem::new("Member is unhealthy", headline, help);
+    }
     let help = help!(
         "Fix any other finding first. `{}` starts a member that was stopped. {log}",
         Quorate::Apply
@@ -251,6 +259,23 @@ fn not_identified(evidence: &Evidence<'_>) -> Problem {
     Problem::new("Member is unhealthy", headline, help).without_state(by_hand)
 }
 
+/// Names the network as a suspect if a member reaches a peer. A connection opens with small packets
+/// only, so it proves nothing about those that carry Raft's entries and snapshots.
+fn network_advice(evidence: &Evidence<'_>) -> Option<String> {
+    let is_open = |link: &&Link| {
+        matches!(link.outcome, Outcome::Works | Outcome::RequestFailed(_) | Outcome::PortIsOpen)
+    };
+    let peer = host_of(&evidence.links.iter().find(is_open)?.peer.url);
+    // The IP and ICMP headers fill these up to the usual MTU of 1,500 bytes.
+    let payload = if peer.contains(':') { "1452" } else { "1472" };
+    Some(format!(
+        " The network may be dropping large packets, as with a wrong MTU. Run this on {}, and \
+         lower the size to find the limit:\n  {}",
+        evidence.observed.member.host,
+        sh::join(["ping", "-c", "3", "-M", "do", "-s", payload, peer])
+    ))
+}
+
 /// Returns the evidence that every finding lists below its first line.
 fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
     let Evidence { runs, links, exit_log, observed, .. } = evidence;
@@ -259,7 +284,9 @@ fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
         facts.extend(exit_log.iter().map(|(quote, _)| quote.text.clone()));
     } else {
         facts.extend(quotes::repeated(&runs.log).map(|quote| quote.text));
-        if let Some(EndedRun { ending, .. }) = &runs.last {
+        // How an earlier process ended says nothing about one that has outlived that fault.
+        let last_run = if runs.process.is_some() { evidence.decisive_run() } else { runs.last.as_ref() };
+        if let Some(EndedRun { ending, .. }) = last_run {
             facts.push(format!("Its last run {}", quotes::of_ending(ending)));
         }
     }

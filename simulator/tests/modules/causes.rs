@@ -97,8 +97,11 @@ async fn silent_member_has_its_stall_or_its_repeated_error() {
     // The error of a run that is long past must not advise a rebuild.
     let runs = Runs { log, ..running_for(900, crash_loop(Ending::Status(1), &[CRC_MISMATCH])) };
     fakes.host("infra1").world().runs = Some(runs.clone());
-    let words = ["repeatedly logged: lost: read tcp 10.0.0.7:*: reset", "exited with status 1"];
-    assert!(!assert_cause(&bench, "infra1", "member_down", &words).await.contains("-replace"));
+    let words = ["repeatedly logged: lost: read tcp 10.0.0.7:*: reset", "wrong MTU"];
+    let text = assert_cause(&bench, "infra1", "member_down", &words).await;
+    for outdated in ["-replace", "exited with status 1", "quorate apply"] {
+        assert!(!text.contains(outdated), "{text}");
+    }
 
     let process =
         runs.process.map(|process| RunningProcess { stall: Some(Stall::Blocked), ..process });
