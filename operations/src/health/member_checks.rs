@@ -147,6 +147,12 @@ fn exited(evidence: &Evidence<'_>) -> Problem {
         Problem::new("etcd member has exited", format!("{} {how}.", member.name), help)
     };
     match &evidence.exit_log {
+        // There is no other member to rebuild it from.
+        Some((_, Some(Advice::DamagedData))) if member.peers.len() == 1 => problem(help!(
+            "Its data is damaged, or too new for its etcd. It is the only copy, so do not delete \
+             it. `{}` says what can be recovered from it.",
+            Quorate::Restore
+        )),
         Some((_, Some(advice @ Advice::DamagedData))) => {
             problem(advice.help() + rebuild_command(member.addr.as_ref()))
                 .without_state(advice.without_state())

@@ -148,8 +148,10 @@ fn outage_help(view: &View<'_>, members: &[&MemberHost], size: usize) -> Help {
     if may_have_data == 0 {
         return help!(
             "Check that these are the right hosts, with their disks mounted. If the data is lost, \
-             run `{}`, or pass a snapshot in place of `latest`.",
-            Quorate::Restore.with("latest")
+             run `{}`, or pass a snapshot in place of `latest`. If you have none, `{}` looks for \
+             a database that is left on the hosts.",
+            Quorate::Restore.with("latest"),
+            Quorate::Restore
         );
     }
     let do_all_hosts_respond = members.iter().all(|member| view.observation(member).is_some());

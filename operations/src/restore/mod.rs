@@ -8,6 +8,7 @@ mod members;
 mod operator;
 mod preflight;
 mod preparation;
+mod remaining_databases;
 mod restored_data;
 mod sequence;
 mod settings;

@@ -10,6 +10,7 @@ use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing, is_split};
 use quorate_engine::world::join_all;
+use quorate_providers::etcd::spec::data_dir;
 use quorate_providers::etcd_api::Header;
 
 use super::force_new_cluster::Survivor;
@@ -35,6 +36,9 @@ impl<O: Operator> Restoring<'_, O> {
         self.check_settings(preview, found, None)?;
         self.check_no_split(found, None).await?;
         let members = self.survivors(found)?;
+        if members.is_empty() {
+            return Err(self.no_survivors(found).await.into());
+        }
         let mut survivors = Vec::new();
         let mut space = Vec::new();
         for member in &members {
@@ -60,14 +64,14 @@ impl<O: Operator> Restoring<'_, O> {
         preview: &Preview,
         found: &Survey,
     ) -> Result<ClusterId, O::Error> {
-        let (newest, snapshot) = self.copy_newest(survivors).await?;
+        let (newest, snapshot) = self.copy_newest(survivors, found).await?;
         self.check_learners(found, snapshot.revision)?;
         let others = survivors.iter().filter(|other| other.host != newest.host);
         self.clean_up(others.flat_map(Survivor::remove).collect()).await?;
         self.replace(Some(&newest.name), snapshot, preview, found).await
     }
 
-    /// Returns the voters that have data and that the operator has not excluded. Fails if the data
+    /// Returns any voters that have data and that the operator has not excluded. Fails if the data
     /// of another member is out of reach, because it may be the newest.
     fn survivors<'s>(&mut self, found: &'s Survey) -> Result<Vec<&'s KnownMember>, O::Error> {
         for member in self.cluster.unreached(&found.members) {
@@ -102,17 +106,23 @@ impl<O: Operator> Restoring<'_, O> {
             }
         }
         self.diagnostics.reported()?;
-        if survivors.is_empty() {
-            let detail = "No voting member that is reachable and not excluded has data.";
-            let help = help!(
-                "Bring a host with member data back online, and check that its disk is mounted. If \
-                 all are lost, restore from a snapshot: {}",
-                Quorate::Restore.with("SNAPSHOT")
-            );
-            let error = Diagnostic::error("No surviving data", detail).help(help);
-            return Err(error.next(NextStep::RestoreSnapshot).into());
-        }
         Ok(survivors)
+    }
+
+    /// Returns the error for a recovery without survivors. Excluded members and learners may still
+    /// have a database that is better than none.
+    async fn no_survivors(&mut self, found: &Survey) -> Diagnostic {
+        let detail = "No voting member that is reachable and not excluded has data.";
+        let mut help = help!(
+            "Bring a host with member data back online, and check that its disk is mounted. If all \
+             are lost, restore from a snapshot: {}",
+            Quorate::Restore.with("SNAPSHOT")
+        );
+        let members: Vec<_> = found.members.members.iter().map(|member| &member.known).collect();
+        if let Some(database) = self.newest_database(&members).await {
+            help = Help::join([help, self.advice_to_restore(&database)], "\n");
+        }
+        Diagnostic::error("No surviving data", detail).help(help).next(NextStep::RestoreSnapshot)
     }
 
     /// Fails if a learner may have a higher revision than `newest`, that of the newest voter. Only
@@ -149,6 +159,7 @@ impl<O: Operator> Restoring<'_, O> {
     async fn copy_newest<'s>(
         &mut self,
         survivors: &'s [Survivor],
+        found: &Survey,
     ) -> Result<(&'s Survivor, Snapshot), O::Error> {
         let start = survivors.iter().flat_map(Survivor::start).collect();
         let mut failed = self.on_hosts(start, Stop::Finish).await?;
@@ -176,7 +187,12 @@ impl<O: Operator> Restoring<'_, O> {
             match halt {
                 Halt::World(error) => {
                     let advice = error.help.unwrap_or_default();
-                    self.diagnostics.push(unreadable(&survivor.name, &error.detail, advice));
+                    let mut error = unreadable(&survivor.name, &error.detail, advice);
+                    let highest = read.iter().map(|(_, status)| status.revision).max();
+                    if let Some(fallback) = self.fallback(survivor, highest, found).await {
+                        error.help = Some(Help::join(error.help.into_iter().chain([fallback]), "\n"));
+                    }
+                    self.diagnostics.push(error);
                 }
                 halt => return Err(halt.into()),
             }
@@ -186,6 +202,30 @@ impl<O: Operator> Restoring<'_, O> {
         let snapshot = self.operator.inspect(&newest.host, &newest.database()).await;
         let unread = || unreadable(&newest.name, "The copy of its database is unreadable.", "");
         Ok((newest, snapshot.ok_or_else(unread)?))
+    }
+
+    /// Says what is left of the data of a survivor on which etcd does not start, unless the
+    /// `highest` revision of the other survivors is at least as good.
+    async fn fallback(
+        &mut self,
+        survivor: &Survivor,
+        highest: Option<u64>,
+        found: &Survey,
+    ) -> Option<Help> {
+        let mut members = found.members.members.iter().map(|member| &member.known);
+        let member = members.find(|member| *member.name == *survivor.name)?;
+        let database = self.newest_database(&[member]).await;
+        let newer = database.filter(|database| Some(database.revision) > highest);
+        let mut advice = Vec::from_iter(newer.map(|database| self.advice_to_restore(&database)));
+        if highest.is_none() {
+            let own = format!("{}:{}", member.host, data_dir::database(&member.data_dir));
+            advice.push(help!(
+                "If the database is damaged, `{}` recovers its readable keys, with -prefix or \
+                 -namespace.",
+                Quorate::SnapshotExport.with(own)
+            ));
+        }
+        if advice.is_empty() { None } else { Some(Help::join(advice, "\n")) }
     }
 }
 

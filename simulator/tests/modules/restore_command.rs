@@ -136,9 +136,10 @@ impl Operator for Scripted<'_> {
     }
 
     async fn inspect(&mut self, host: &Host, path: &str) -> Option<Snapshot> {
-        let number: usize = host.name[1..].parse().unwrap();
-        let copy = self.bench.snapshot(self.session.hosts[number].world().snapshot_revision(path));
-        Some(Snapshot { host: Some(host.clone()), path: path.into(), has_checksum: false, ..copy })
+        let fake = self.session.hosts.get(host.name[1..].parse::<usize>().ok()?)?;
+        let copy = self.bench.snapshot(fake.world().snapshot_revision(path));
+        let (name, host) = (format!("{host}:{path}"), Some(host.clone()));
+        Some(Snapshot { name, host, path: path.into(), has_checksum: false, ..copy })
     }
 
     async fn download(&mut self, _: &Host, from: &Snapshot) -> Result<Snapshot, Failure> {

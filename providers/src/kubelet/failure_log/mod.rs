@@ -95,11 +95,13 @@ fn logged_hash(reply: &Reply) -> Option<(u32, u64, i64)> {
 /// Returns a remediation if the message indicates that etcd cannot use its data. Each pattern was
 /// observed after part of a file was lost or not written.
 fn corruption_advice(line_text: &str, hash: Option<(u32, u64, i64)>) -> Option<Advice> {
-    const DAMAGED: [&str; 6] = [
+    const DAMAGED: [&str; 7] = [
         "failed to open database",
         "cannot open database",
         "crc mismatch",
         "raft log corrupted",
+        // The database is older than the Raft snapshot.
+        "failed to recover v3 backend from snapshot",
         // The database file is shorter than its recorded size.
         "fatal error: fault",
         // The member crashed before it saved the Raft snapshot that records a downgrade.
