@@ -19,6 +19,10 @@ pub fn prefix_summary(origin: &str, path: &Path, export: &PrefixExport) -> Vec<F
         let keys = count(export.kubernetes, "key");
         left_out.push(format!("{keys} of Kubernetes, which only -namespace exports"));
     }
+    if let Some(deleted) = export.deleted {
+        let keys = count(deleted.keys, "deleted key");
+        left_out.push(format!("{keys}, which -revision={} exports", deleted.revision));
+    }
     let next = "To write the missing keys back, follow \"Recover other keys\" in \
                 docs/recover-deleted-data.md. Then delete the file, which is not encrypted.";
     vec![

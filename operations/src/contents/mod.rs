@@ -4,6 +4,7 @@
 //! but an export keeps a value. The fuzz target includes `key`, `group`, `usage` and `difference`
 //! by their paths, so they import only from this module.
 
+pub mod deleted;
 pub mod difference;
 pub mod group;
 pub mod key;

@@ -6,6 +6,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use zeroize::Zeroizing;
 
+use super::deleted::{Deletions, Recoverable};
 use super::key::{KUBE_SYSTEM, REGISTRY, escaped};
 use super::{OpenSnapshot, Revision};
 
@@ -22,6 +23,8 @@ pub struct PrefixExport {
     /// The number of Kubernetes keys that were left out. Written back, they would bypass the API
     /// server's checks, and could give two Services one cluster IP.
     pub kubernetes: usize,
+    /// The deleted keys that an earlier revision has.
+    pub deleted: Option<Recoverable>,
 }
 
 /// Collects a [`PrefixExport`] from revisions, oldest first.
@@ -29,14 +32,19 @@ pub struct PrefixExport {
 pub(super) struct Selection {
     /// The current values. `None` for a key with a lease.
     values: BTreeMap<Vec<u8>, Option<Zeroizing<Vec<u8>>>>,
+    deletions: Deletions,
     is_kubernetes: bool,
 }
 
 impl Selection {
-    pub fn add(&mut self, prefix: &[u8], Revision { key, value, has_lease }: Revision<'_>) {
+    pub fn add(&mut self, prefix: &[u8], revision: Revision<'_>) {
+        let Revision { key, value, has_lease, .. } = revision;
         self.is_kubernetes |= key == KUBE_SYSTEM;
         if !key.starts_with(prefix) {
             return;
+        }
+        if !value.is_some_and(is_kubernetes_object) {
+            self.deletions.add(revision);
         }
         match value {
             None => self.values.remove(key),
@@ -46,8 +54,13 @@ impl Selection {
     }
 
     pub fn finish(self) -> PrefixExport {
-        let mut export =
-            PrefixExport { text: Zeroizing::default(), keys: 0, leased: 0, kubernetes: 0 };
+        let mut export = PrefixExport {
+            text: Zeroizing::default(),
+            keys: 0,
+            leased: 0,
+            kubernetes: 0,
+            deleted: None,
+        };
         for (key, value) in self.values {
             let is_in_registry = self.is_kubernetes && key.starts_with(REGISTRY.as_bytes());
             if is_in_registry || value.as_ref().is_some_and(|value| is_kubernetes_object(value)) {
@@ -60,6 +73,10 @@ impl Selection {
             };
             export.text.push_str(&format!("\"{}\" \"{}\"\n", escaped(&key), escaped(&value)));
             export.keys += 1;
+        }
+        // Kubernetes deletes its objects all the time, and no revision would export them.
+        if export.kubernetes == 0 {
+            export.deleted = self.deletions.finish();
         }
         export
     }
@@ -81,7 +98,9 @@ pub fn export(snapshot: &OpenSnapshot, prefix: &[u8]) -> Result<PrefixExport, Di
     if export.keys > 0 {
         return Ok(export);
     }
-    let (why, help) = if export.kubernetes > 0 {
+    let (why, help) = if let Some(deleted) = export.deleted {
+        ("only deleted keys, with their earlier values,", deleted.advice())
+    } else if export.kubernetes > 0 {
         (
             "only Kubernetes objects",
             help!(

@@ -8,7 +8,7 @@ use super::*;
 const KUBERNETES: Revision<'_> = put("/registry/namespaces/kube-system", "");
 
 const fn put<'r>(key: &'r str, value: &'r str) -> Revision<'r> {
-    Revision { key: key.as_bytes(), value: Some(value.as_bytes()), has_lease: false }
+    Revision { number: 2, key: key.as_bytes(), value: Some(value.as_bytes()), has_lease: false }
 }
 
 fn leased<'r>(key: &'r str, value: &'r str) -> Revision<'r> {

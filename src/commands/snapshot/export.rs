@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args as ClapArgs, ValueHint};
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::apply::Halt;
 use quorate_engine::apply::Stop::{Abort, Finish};
 use quorate_engine::diag::Diagnostic;
@@ -50,6 +51,9 @@ pub struct ExportArgs {
     /// Export the keys that start with this prefix, and their values, to keys.export.txt.
     #[arg(long, conflicts_with_all = ["namespace", "only"])]
     prefix: Option<OsString>,
+    /// Export the data as it was at this earlier revision, which must not be compacted yet.
+    #[arg(long, value_name = "NUMBER")]
+    revision: Option<u64>,
 }
 
 /// Writes part of a snapshot to a file.
@@ -106,9 +110,24 @@ fn read<T>(
     select: impl FnOnce(&OpenSnapshot) -> Result<T, Diagnostic>,
 ) -> Result<(String, T), Stop> {
     with_hosts(None, async |hosts, _| {
-        let snapshot = Inputs::new(context, hosts, OPERATION).open(Some(&args.snapshot)).await?;
+        let opened = Inputs::new(context, hosts, OPERATION).open(Some(&args.snapshot)).await;
+        if opened.is_err() && args.snapshot == SnapshotSource::Latest {
+            context.diagnostics.push(history_of_running_cluster());
+        }
+        let mut snapshot = opened?;
+        if let Some(revision) = args.revision {
+            snapshot = snapshot.at_revision(revision)?;
+        }
         Ok((describe(&snapshot), select(&snapshot)?))
     })
+}
+
+/// Whoever has no backup of deleted data has little time to make one.
+fn history_of_running_cluster() -> Diagnostic {
+    let detail = "etcd keeps deleted values until its next compaction. Kubernetes discards them 5 \
+                  to 10 minutes after the deletion.";
+    let help = help!("Run `{}` now, and export from that file.", Quorate::SnapshotSave.with("FILE"));
+    Diagnostic::warning("The running cluster may still have the data", detail).help(help)
 }
 
 /// Starts the temporary API server, reads the namespace from it, and removes it. The first step

@@ -219,8 +219,15 @@ fn revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it has no `key` bucket"));
     };
     let last = database.last_up_to(bucket, &[0xff])?;
-    let revision = last.as_ref().and_then(|entry| entry.key.first_chunk());
-    Ok(revision.map_or(1, |bytes| u64::from_be_bytes(*bytes)))
+    Ok(last.map_or(1, |entry| mvcc::number_in(&entry.key)))
+}
+
+/// Returns the oldest revision whose keys are all there. A compaction is recorded before it deletes
+/// anything. (etcd: `server/storage/mvcc/store.go`)
+fn compact_revision(database: &Database<impl ReadAt>) -> io::Result<u64> {
+    let Some(bucket) = database.bucket("meta")? else { return Ok(1) };
+    let Some(entry) = database.get(bucket, "scheduledCompactRev")? else { return Ok(1) };
+    Ok(mvcc::number_in(&database.value(&entry)?))
 }
 
 fn version(database: &Database<impl ReadAt>) -> io::Result<Option<String>> {

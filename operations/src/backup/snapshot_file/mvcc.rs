@@ -19,9 +19,14 @@ const KEY_FIELD: u32 = 1;
 const VALUE_FIELD: u32 = 5;
 const LEASE_FIELD: u32 = 6;
 
+/// The position of a write in the history. It sorts like the writes.
+pub(super) type Id = [u8; REVISION_LEN];
+
 /// One write to a key, or its deletion. It has no `Debug`, because the value may be secret.
 #[derive(Clone, Copy)]
 pub struct Revision<'r> {
+    /// The revision of the cluster, which all writes of one transaction share.
+    pub number: u64,
     /// The key.
     pub key: &'r [u8],
     /// The value, or `None` if the key was deleted.
@@ -39,31 +44,44 @@ pub(super) fn scan(
     let bucket = database.bucket("key")?.ok_or_else(|| invalid("it has no `key` bucket"))?;
     let mut previous = [0; REVISION_LEN];
     database.scan(bucket, |id, record| {
-        let (revision, mark) =
-            id.split_first_chunk().ok_or_else(|| invalid("it has an invalid revision"))?;
+        let (id, revision) = parse(id, record)?;
         // In another order, an old value would pass for the current one.
-        if *revision < previous {
+        if id < previous {
             return Err(invalid("its revisions are out of order"));
         }
-        previous = *revision;
-        // A restore raises the revision with an empty record, which stays until a later compaction.
-        // (etcd: `unsafeBumpBucketsRevision` in `etcdutl/snapshot/v3_snapshot.go`)
-        if record.is_empty() {
-            return Ok(());
+        previous = id;
+        if let Some(revision) = revision {
+            visit(revision);
         }
-        let mut decoded = decode(record).ok_or_else(|| invalid("it has an invalid record"))?;
-        if mark == TOMBSTONE {
-            decoded.value = None;
-        }
-        visit(decoded);
         Ok(())
     })
 }
 
+/// Parses an entry of the bucket `key`. Returns its position, and the write unless it has none.
+pub(super) fn parse<'r>(id: &[u8], record: &'r [u8]) -> io::Result<(Id, Option<Revision<'r>>)> {
+    let (id, mark) = id.split_first_chunk().ok_or_else(|| invalid("it has an invalid revision"))?;
+    // A restore raises the revision with an empty record, which stays until a later compaction.
+    // (etcd: `unsafeBumpBucketsRevision` in `etcdutl/snapshot/v3_snapshot.go`)
+    if record.is_empty() {
+        return Ok((*id, None));
+    }
+    let mut revision =
+        decode(number_in(id), record).ok_or_else(|| invalid("it has an invalid record"))?;
+    if mark == TOMBSTONE {
+        revision.value = None;
+    }
+    Ok((*id, Some(revision)))
+}
+
+/// Returns the main revision with which an entry's key begins.
+pub(super) fn number_in(id: &[u8]) -> u64 {
+    id.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))
+}
+
 /// Decodes a `KeyValue` without copying it, which prost's generated code would do.
-fn decode(mut record: &[u8]) -> Option<Revision<'_>> {
+fn decode(main: u64, mut record: &[u8]) -> Option<Revision<'_>> {
     // Protobuf omits an empty value.
-    let mut revision = Revision { key: &[], value: Some(&[]), has_lease: false };
+    let mut revision = Revision { number: main, key: &[], value: Some(&[]), has_lease: false };
     while !record.is_empty() {
         let (field, wire_type) = decode_key(&mut record).ok()?;
         let number = decode_varint(&mut record).ok()?;

@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 
 use super::bolt::Database;
 use super::mvcc::{self, Revision};
-use super::{Digests, Snapshot, not_a_snapshot, read_error, scan_failure};
+use super::{Digests, Snapshot, compact_revision, not_a_snapshot, read_error, scan_failure};
 
 /// A snapshot whose checksum was verified, if it has one. It needs no path, so a download can be a
 /// file without a name, which no crash leaves behind.
@@ -19,7 +19,7 @@ pub struct OpenSnapshot {
     pub size: u64,
     /// SHA-256 of the whole file, lower-case hex.
     pub sha256: String,
-    /// The latest revision in the snapshot.
+    /// The latest revision that a scan visits.
     pub revision: u64,
     /// False for a copy of a member's database, in which damage can go unnoticed.
     pub has_checksum: bool,
@@ -58,11 +58,34 @@ impl OpenSnapshot {
         if self.has_checksum { self.size } else { self.database.size }
     }
 
+    /// Returns the snapshot without the writes after `revision`.
+    ///
+    /// # Errors
+    /// Fails if the snapshot is older, or if a compaction has discarded that revision.
+    pub fn at_revision(self, revision: u64) -> Result<OpenSnapshot, Diagnostic> {
+        let oldest = compact_revision(&self.database);
+        let oldest = oldest.map_err(|error| scan_failure(&self.name, &error))?;
+        if (oldest..=self.revision).contains(&revision) {
+            return Ok(OpenSnapshot { revision, ..self });
+        }
+        let detail = format!(
+            "{} has the revisions {oldest} to {}, and not {revision}.",
+            self.name, self.revision
+        );
+        let help = "Choose one of those, or another snapshot.";
+        Err(Diagnostic::error("Revision is not in the snapshot", detail).help(help))
+    }
+
     /// Calls `visit` with each revision, oldest first. Returns the size in bytes of their pages.
     ///
     /// # Errors
     /// Fails if the file is unreadable or corrupt.
-    pub fn scan(&self, visit: impl FnMut(Revision<'_>)) -> Result<u64, Diagnostic> {
+    pub fn scan(&self, mut visit: impl FnMut(Revision<'_>)) -> Result<u64, Diagnostic> {
+        let visit = |revision: Revision<'_>| {
+            if revision.number <= self.revision {
+                visit(revision);
+            }
+        };
         mvcc::scan(&self.database, visit).map_err(|error| scan_failure(&self.name, &error))
     }
 }

@@ -15,10 +15,13 @@ use zeroize::Zeroizing;
 use super::resources::Resource;
 use super::{ObjectCounts, Selector};
 use crate::backup::snapshot_file::{OpenSnapshot, Revision};
-use crate::contents::key::{ObjectKey, escaped};
+use crate::contents::deleted::{Deletions, Recoverable};
+use crate::contents::key::{ObjectKey, REGISTRY, escaped};
 
 const NAMESPACES: &str = "namespaces";
 const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+/// The phase of a namespace that is being deleted, as protobuf and JSON spell it.
+const TERMINATING: &[u8] = b"Terminating";
 /// The number of names that an error lists.
 const MAX_LISTED: usize = 10;
 
@@ -33,6 +36,8 @@ pub struct StoredNamespace {
     pub(super) values: Values,
     /// The numbers of its events and leases, which are not among the values.
     pub(super) transient: ObjectCounts,
+    /// The deleted objects that an earlier revision has, if `-only` may stand for them.
+    deleted: Option<Recoverable>,
 }
 
 impl StoredNamespace {
@@ -61,7 +66,10 @@ impl StoredNamespace {
             .map(|(object, _)| object.name.to_owned())
             .collect();
         if !namespaces.iter().any(|known| known == name) {
-            return Err(unknown_namespace(name, &namespaces));
+            return Err(match revision_before_deletion(scan, name)? {
+                Some(recoverable) => deleted_namespace(name, recoverable),
+                None => unknown_namespace(name, &namespaces),
+            });
         }
         let wanted_name = only.as_ref().and_then(|only| only.name.as_deref());
         let mut transient = ObjectCounts::new();
@@ -74,7 +82,13 @@ impl StoredNamespace {
             Some(object) => wanted_name.is_none_or(|wanted| wanted == object.name),
             None => false,
         });
-        let mut stored = StoredNamespace { name: name.to_owned(), only, values, transient };
+        let mut deleted = None;
+        if only.is_some() {
+            deleted = deleted_objects(scan, |object| {
+                object.namespace == Some(name) && wanted_name.is_none_or(|wanted| wanted == object.name)
+            })?;
+        }
+        let mut stored = StoredNamespace { name: name.to_owned(), only, values, transient, deleted };
         // A second pass, because all CRDs of a cluster can take hundreds of megabytes.
         let resources = stored.resources();
         if resources.iter().any(|resource| resource.contains('.')) {
@@ -151,11 +165,15 @@ impl StoredNamespace {
         resources.remove(NAMESPACES);
         let resources: Vec<String> = resources.into_iter().collect();
         let detail = format!("In the snapshot, no object in {} matches -only.", self.name);
-        let help = if self.names_one_object() {
+        let mut help = if self.names_one_object() {
             help!("Check the name with `{}`, or export the whole kind.", Quorate::SnapshotDiff)
         } else {
             format!("The namespace has: {}.", resources.join(", ")).into()
         };
+        if let Some(deleted) = self.deleted {
+            help += " An earlier revision has deleted objects that may match. ";
+            help += deleted.advice();
+        }
         Diagnostic::error("Nothing to export", detail).help(help)
     }
 }
@@ -177,6 +195,59 @@ fn current_values(
         };
     })?;
     Ok(values)
+}
+
+fn deleted_objects(
+    scan: Scan<'_>,
+    is_wanted: impl Fn(&ObjectKey<'_>) -> bool,
+) -> Result<Option<Recoverable>, Diagnostic> {
+    let mut deletions = Deletions::default();
+    scan(&mut |revision| {
+        if ObjectKey::parse(revision.key).is_some_and(|object| is_wanted(&object)) {
+            deletions.add(revision);
+        }
+    })?;
+    Ok(deletions.finish())
+}
+
+/// Returns the revision from which to export a namespace that has been deleted.
+///
+/// The API server first gives it the phase `Terminating`, and its objects then go one by one. If
+/// that write is encrypted or compacted, the revision with the most objects has to do.
+fn revision_before_deletion(scan: Scan<'_>, name: &str) -> Result<Option<Recoverable>, Diagnostic> {
+    let key = format!("{REGISTRY}{NAMESPACES}/{name}");
+    let is_terminating = |value: &[u8]| value.windows(TERMINATING.len()).any(|part| part == TERMINATING);
+    let mut was_active = false;
+    let mut last_active = None;
+    let mut has_value = false;
+    scan(&mut |revision| {
+        if revision.key != key.as_bytes() {
+            return;
+        }
+        let is_active = revision.value.is_some_and(|value| !is_terminating(value));
+        if was_active && revision.value.is_some_and(is_terminating) {
+            last_active = Some(revision.number.saturating_sub(1));
+        }
+        was_active = is_active;
+        has_value |= revision.value.is_some();
+    })?;
+    if !has_value {
+        return Ok(None);
+    }
+    let most = deleted_objects(scan, |object| match object.namespace {
+        Some(namespace) => namespace == name && !object.is_transient(),
+        None => object.resource() == NAMESPACES && object.name == name,
+    })?;
+    Ok(most.map(|most| Recoverable { revision: last_active.unwrap_or(most.revision), ..most }))
+}
+
+fn deleted_namespace(name: &str, recoverable: Recoverable) -> Diagnostic {
+    let detail = format!(
+        "The namespace {name:?} was deleted before this snapshot, which still has its objects at \
+         revision {}.",
+        recoverable.revision
+    );
+    Diagnostic::error("Namespace was deleted", detail).help(recoverable.advice())
 }
 
 fn objects(values: &Values) -> impl Iterator<Item = (ObjectKey<'_>, &[u8])> {

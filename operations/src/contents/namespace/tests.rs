@@ -54,6 +54,7 @@ impl Cluster {
                 let value =
                     if is_secret { "k8s:enc:aescbc:v1:old:".into() } else { object.to_string() };
                 visit(Revision {
+                    number: 2,
                     key: key.as_bytes(),
                     value: Some(value.as_bytes()),
                     has_lease: false,
