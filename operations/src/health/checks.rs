@@ -11,8 +11,8 @@ use super::member_checks::{self as member, Cause};
 use super::problem::Problem;
 use super::view::View;
 use super::{
-    cluster_checks as cluster, host_checks as host, kubeadm_reset, kubernetes_checks as kubernetes, node_checks,
-    process_checks, quorum, recommendations, start_checks,
+    cluster_checks as cluster, host_checks as host, kubeadm_reset, kubernetes_checks as kubernetes,
+    node_checks, process_checks, quorum, recommendations, start_checks,
 };
 
 /// How a finding affects the exit status.

@@ -291,7 +291,8 @@ fn facts(evidence: &Evidence<'_>, cause: Cause) -> Vec<String> {
     } else {
         facts.extend(quotes::repeated(&runs.log).map(|quote| quote.text));
         // How an earlier process ended says nothing about one that has outlived that fault.
-        let last_run = if runs.process.is_some() { evidence.decisive_run() } else { runs.last.as_ref() };
+        let last_run =
+            if runs.process.is_some() { evidence.decisive_run() } else { runs.last.as_ref() };
         if let Some(EndedRun { ending, .. }) = last_run {
             facts.push(format!("Its last run {}", quotes::of_ending(ending)));
         }

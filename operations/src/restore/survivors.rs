@@ -190,7 +190,8 @@ impl<O: Operator> Restoring<'_, O> {
                     let mut error = unreadable(&survivor.name, &error.detail, advice);
                     let highest = read.iter().map(|(_, status)| status.revision).max();
                     if let Some(fallback) = self.fallback(survivor, highest, found).await {
-                        error.help = Some(Help::join(error.help.into_iter().chain([fallback]), "\n"));
+                        error.help =
+                            Some(Help::join(error.help.into_iter().chain([fallback]), "\n"));
                     }
                     self.diagnostics.push(error);
                 }

@@ -16,7 +16,7 @@ use quorate_operations::backup::latest::Candidates;
 use quorate_operations::backup::list::{SnapshotLocation, confirmed_hash};
 use quorate_operations::backup::manifest::Manifest;
 use quorate_operations::backup::snapshot_file::{
-    OpenSnapshot, Snapshot, remote, timestamp_in_name,
+    IfDamaged, OpenSnapshot, Snapshot, remote, timestamp_in_name,
 };
 use quorate_operations::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd_api::DataHash;
@@ -287,24 +287,25 @@ impl<'a> Catalog<'a> {
         &mut self,
         source: &SnapshotSource,
         identity: &LocalIdentity,
+        if_damaged: IfDamaged,
     ) -> Result<OpenSnapshot, Stop> {
         let create = || {
             init::make_dir()?;
             tempfile::tempfile_in(WORKING_DIR).map_err(|error| download::failed(source, &error))
         };
         match source {
-            SnapshotSource::File(path) => Ok(OpenSnapshot::at(path)?),
+            SnapshotSource::File(path) => Ok(OpenSnapshot::at(path, if_damaged)?),
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
                 let mut file = create()?;
                 download::from_host(self.hosts, &host, path, &mut file, ticker()).await?;
-                Ok(OpenSnapshot::of(file, source.to_string())?)
+                Ok(OpenSnapshot::open(file, source.to_string(), if_damaged)?)
             }
             _ => {
                 let object = self.open(source).await?;
                 let mut file = create()?;
                 let manifest = self.decrypt_object(source, object, identity, true, &mut file)?;
-                let snapshot = OpenSnapshot::of(file, source.to_string())?;
+                let snapshot = OpenSnapshot::open(file, source.to_string(), if_damaged)?;
                 if snapshot.sha256 != manifest.sha256 {
                     return Err(download::corrupt(source).into());
                 }

@@ -66,22 +66,23 @@ pub fn run(context: &mut Context, args: &ExportArgs) -> Result<Exit, Stop> {
 
 fn export_prefix(context: &mut Context, args: &ExportArgs, prefix: &[u8]) -> Result<Exit, Stop> {
     let path = &new_path("keys.export.txt")?;
-    let (origin, export) = read(context, args, |snapshot| prefix::export(snapshot, prefix))?;
+    let Selected { origin, part: export, damage } =
+        read(context, args, |snapshot| prefix::export(snapshot, prefix))?;
     let summary = prefix_summary(&origin, path, &export);
     // Outside of a cluster's directory there is no history, and a lock would create a state.
     if peek(context)?.objects.is_empty() {
-        return write(context, path, &export.text, &summary);
+        return write(context, path, &export.text, &summary, Vec::from_iter(damage));
     }
     let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
     // The record comes first, so that no plaintext exists without it.
     locked.save(&[])?;
-    let outcome = write(context, path, &export.text, &summary);
+    let outcome = write(context, path, &export.text, &summary, Vec::from_iter(damage));
     audit::finish(context, &mut locked, outcome)
 }
 
 fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Result<Exit, Stop> {
     let path = &new_path(&format!("{name}.export.yaml"))?;
-    let (origin, stored) =
+    let Selected { origin, part: stored, damage } =
         read(context, args, |snapshot| StoredNamespace::read(snapshot, name, args.only.clone()))?;
     let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
     let settings = backend::settings_of_dir(context);
@@ -91,26 +92,42 @@ fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Res
         decode(context, hosts, interrupts, &mut locked, sandbox).await
     });
     let outcome = decoded.and_then(|export| {
-        write(context, path, &export.text, &namespace_summary(&origin, path, &export))?;
-        if export.failures.is_empty() {
-            return Ok(Exit::Success);
-        }
-        let failures = export.failures.join("\n");
-        let detail = format!("{} lacks these resources:\n{failures}", path.display());
-        let help = "The other objects in the file are complete, and can be applied.";
-        Err(Diagnostic::external("Export is incomplete", detail).help(help).into())
+        let summary = namespace_summary(&origin, path, &export);
+        let gaps = damage.into_iter().chain(undecoded(path, &export)).collect();
+        write(context, path, &export.text, &summary, gaps)
     });
     audit::finish(context, &mut locked, outcome)
 }
 
-/// Opens the snapshot, and returns its description and the part that `select` reads from it.
+/// Returns the error for the resources that the API server has not decoded, if there are any.
+fn undecoded(path: &Path, export: &NamespaceExport) -> Option<Diagnostic> {
+    if export.failures.is_empty() {
+        return None;
+    }
+    let failures = export.failures.join("\n");
+    let detail = format!("{} lacks these resources:\n{failures}", path.display());
+    let help = "The other objects in the file can be applied.";
+    Some(Diagnostic::external("Export is incomplete", detail).help(help))
+}
+
+/// What an export has read from a snapshot.
+struct Selected<T> {
+    /// The description of the snapshot.
+    origin: String,
+    part: T,
+    /// See [`OpenSnapshot::damage`].
+    damage: Option<Diagnostic>,
+}
+
+/// Opens the snapshot, and returns the part that `select` reads from it.
 fn read<T>(
     context: &mut Context,
     args: &ExportArgs,
     select: impl FnOnce(&OpenSnapshot) -> Result<T, Diagnostic>,
-) -> Result<(String, T), Stop> {
+) -> Result<Selected<T>, Stop> {
     with_hosts(None, async |hosts, _| {
-        let opened = Inputs::new(context, hosts, OPERATION).open(Some(&args.snapshot)).await;
+        let mut inputs = Inputs::new(context, hosts, OPERATION).salvaging();
+        let opened = inputs.open(Some(&args.snapshot)).await;
         if opened.is_err() && args.snapshot == SnapshotSource::Latest {
             context.diagnostics.push(history_of_running_cluster());
         }
@@ -118,7 +135,15 @@ fn read<T>(
         if let Some(revision) = args.revision {
             snapshot = snapshot.at_revision(revision)?;
         }
-        Ok((describe(&snapshot), select(&snapshot)?))
+        let origin = describe(&snapshot);
+        match select(&snapshot) {
+            Ok(part) => Ok(Selected { origin, part, damage: snapshot.damage }),
+            Err(error) => {
+                // The damage may be why the keys are missing.
+                context.diagnostics.extend_with(snapshot.damage);
+                Err(error.into())
+            }
+        }
     })
 }
 
@@ -126,7 +151,8 @@ fn read<T>(
 fn history_of_running_cluster() -> Diagnostic {
     let detail = "etcd keeps deleted values until its next compaction. Kubernetes discards them 5 \
                   to 10 minutes after the deletion.";
-    let help = help!("Run `{}` now, and export from that file.", Quorate::SnapshotSave.with("FILE"));
+    let help =
+        help!("Run `{}` now, and export from that file.", Quorate::SnapshotSave.with("FILE"));
     Diagnostic::warning("The running cluster may still have the data", detail).help(help)
 }
 
@@ -171,8 +197,15 @@ fn new_path(name: &str) -> Result<PathBuf, Diagnostic> {
     Ok(path)
 }
 
-/// Creates the file with mode 0600, and prints the summary.
-fn write(context: &mut Context, path: &Path, text: &str, summary: &[Field]) -> Result<Exit, Stop> {
+/// Creates the file with mode 0600, and prints the summary. Then fails if the file has `gaps`, so
+/// that a script does not take it for complete.
+fn write(
+    context: &mut Context,
+    path: &Path,
+    text: &str,
+    summary: &[Field],
+    gaps: Vec<Diagnostic>,
+) -> Result<Exit, Stop> {
     create_private(path, text).map_err(|error| not_written(path, &error))?;
     if is_visible_to_git(path) {
         let detail = format!("{} is not encrypted, and may contain secrets.", path.display());
@@ -180,7 +213,15 @@ fn write(context: &mut Context, path: &Path, text: &str, summary: &[Field]) -> R
         let warning = Diagnostic::warning("Export is not ignored by Git", detail).help(help);
         context.diagnostics.push(warning);
     }
-    context.ui.summarize(summary)?;
+    let mut summary = summary.to_vec();
+    if !gaps.is_empty() {
+        summary.push(("Incomplete", vec!["The error above says what is missing.".to_owned()]));
+    }
+    context.ui.summarize(&summary)?;
+    for gap in gaps {
+        context.diagnostics.push(gap);
+    }
+    context.diagnostics.reported()?;
     Ok(Exit::Success)
 }
 

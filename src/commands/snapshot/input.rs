@@ -8,7 +8,7 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::backup::save;
-use quorate_operations::backup::snapshot_file::OpenSnapshot;
+use quorate_operations::backup::snapshot_file::{IfDamaged, OpenSnapshot};
 use quorate_operations::backup::source::SnapshotSource;
 use quorate_transport::Hosts;
 
@@ -35,21 +35,27 @@ pub struct Inputs<'a> {
     operation: &'static str,
     /// The state, once a snapshot has needed it.
     state: Option<State>,
+    if_damaged: IfDamaged,
 }
 
 impl<'a> Inputs<'a> {
     pub fn new(context: &'a mut Context, hosts: &'a Hosts, operation: &'static str) -> Inputs<'a> {
-        Inputs { context, hosts, operation, state: None }
+        Inputs { context, hosts, operation, state: None, if_damaged: IfDamaged::Refuse }
+    }
+
+    /// Opens damaged files too. The caller must report their `damage`.
+    pub fn salvaging(self) -> Inputs<'a> {
+        Inputs { if_damaged: IfDamaged::Salvage, ..self }
     }
 
     /// Opens a snapshot. Without a `source`, takes one of the running cluster.
     pub async fn open(&mut self, source: Option<&SnapshotSource>) -> Result<OpenSnapshot, Stop> {
         let snapshot = match source {
-            Some(SnapshotSource::File(path)) => OpenSnapshot::at(path)?,
+            Some(SnapshotSource::File(path)) => OpenSnapshot::at(path, self.if_damaged)?,
             Some(remote) => self.download(remote).await?,
             None => self.running_cluster().await?,
         };
-        if !snapshot.has_checksum {
+        if !snapshot.has_checksum && snapshot.damage.is_none() {
             let detail = format!(
                 "{} has no checksum, like a copy of a member's database. It may lack the latest \
                  writes or be damaged.",
@@ -89,7 +95,7 @@ impl<'a> Inputs<'a> {
             ..Catalog::of_state(self.context, self.hosts, &state, clusters)
         };
         let source = catalog.resolve(requested, record, &identity, false).await?;
-        catalog.fetch_unnamed(&source, &identity).await
+        catalog.fetch_unnamed(&source, &identity, self.if_damaged).await
     }
 
     /// A range request would be lighter for a few keys, but it misses old revisions, and makes the

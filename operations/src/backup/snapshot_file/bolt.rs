@@ -20,6 +20,8 @@ const MAX_DEPTH: usize = 32;
 
 /// How much of a page the first read fetches: all of a page that has no large value.
 const FIRST_READ_LEN: u64 = 4096;
+/// The page size of nearly all databases, which is that of the machine that created them.
+const USUAL_PAGE_LEN: u64 = 4096;
 /// No real page is smaller, so a file has room for only so many.
 const MIN_PAGE_LEN: u64 = 512;
 
@@ -55,7 +57,22 @@ pub(super) struct Database<F = File> {
 
 /// The offset of a bucket's root page. Small buckets are stored inline in their parent.
 #[derive(Clone, Copy)]
-pub(super) struct Bucket(u64);
+pub(super) struct Bucket(pub u64);
+
+/// A page that has been read.
+pub(super) struct Page {
+    /// The offsets of the children of a branch page.
+    pub children: Vec<u64>,
+    /// The size that it takes in the file, in bytes.
+    pub allocated: u64,
+}
+
+/// The buffers for reading one page after another.
+#[derive(Default)]
+pub(super) struct Buffers {
+    page: Vec<u8>,
+    elements: Vec<Element>,
+}
 
 /// A key and the location of its value.
 pub(super) struct Entry {
@@ -95,7 +112,11 @@ impl<F: ReadAt> Database<F> {
             read => read?,
         }
         if u32_at(&meta, 0) != MAGIC {
-            return Ok(None);
+            // The first page may be damaged. bbolt then looks for the second too.
+            let is_read = file.read_exact_at(&mut meta, USUAL_PAGE_LEN + HEADER_LEN).is_ok();
+            if !is_read || !is_valid_meta(&meta) {
+                return Ok(None);
+            }
         }
         let page_size = u64::from(u32_at(&meta, 8));
         // bbolt alternates between two meta pages. In a file taken from a member's data directory,
@@ -134,6 +155,9 @@ impl<F: ReadAt> Database<F> {
         'levels: for _ in 0..MAX_DEPTH {
             let header: [u8; HEADER_LEN as usize] = self.read(page)?;
             let kind = u16_at(&header, 8);
+            if kind != BRANCH && kind != LEAF {
+                return Err(self.invalid_page(page));
+            }
             let count = u16_at(&header, 10);
             for index in (1..=u64::from(count)).rev() {
                 let entry = self.entry(page.saturating_add(index * HEADER_LEN), kind)?;
@@ -161,26 +185,64 @@ impl<F: ReadAt> Database<F> {
         mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
     ) -> io::Result<u64> {
         let mut pending = vec![bucket.0];
-        let mut page = Vec::new();
-        let mut elements = Vec::new();
+        let mut buffers = Buffers::default();
         let mut unvisited = self.size;
         let mut used: u64 = 0;
         while let Some(offset) = pending.pop() {
-            let length = self.read_page(offset, &mut page, &mut elements)?;
+            let page = self.visit_page(offset, &mut buffers, &mut visit)?;
             // A valid tree has each page once, so cycles and shared pages use up the file's size.
-            unvisited = unvisited.checked_sub(length.max(MIN_PAGE_LEN)).ok_or_else(corrupt)?;
-            let allocated = length.checked_next_multiple_of(self.page_size).ok_or_else(corrupt)?;
-            used = used.saturating_add(allocated);
-            let children = elements.iter().rev().filter_map(|element| element.child);
-            pending.extend(children.map(|child| child.saturating_mul(self.page_size)));
-            for (index, element) in (1..).zip(&elements) {
-                if element.child.is_none() {
-                    let start = index * HEADER_LEN;
-                    visit(part(&page, start, &element.key)?, part(&page, start, &element.value)?)?;
-                }
-            }
+            unvisited = unvisited.checked_sub(page.allocated).ok_or_else(corrupt)?;
+            used = used.saturating_add(page.allocated);
+            pending.extend(page.children.into_iter().rev());
         }
         Ok(used)
+    }
+
+    /// Reads the page at `offset`, and calls `visit` with each key and value if it is a leaf.
+    pub fn visit_page(
+        &self,
+        offset: u64,
+        Buffers { page, elements }: &mut Buffers,
+        mut visit: impl FnMut(&[u8], &[u8]) -> io::Result<()>,
+    ) -> io::Result<Page> {
+        let length =
+            self.read_page(offset, page, elements).map_err(|error| match error.kind() {
+                ErrorKind::InvalidData => self.invalid_page(offset),
+                _ => error,
+            })?;
+        let allocated = length.max(MIN_PAGE_LEN).checked_next_multiple_of(self.page_size);
+        let allocated = allocated.ok_or_else(corrupt)?;
+        for (index, element) in (1..).zip(&*elements) {
+            if element.child.is_none() {
+                let start = index * HEADER_LEN;
+                visit(part(page, start, &element.key)?, part(page, start, &element.value)?)?;
+            }
+        }
+        let children = elements.iter().filter_map(|element| element.child);
+        let children = children.map(|child| child.saturating_mul(self.page_size)).collect();
+        Ok(Page { children, allocated })
+    }
+
+    /// Returns the number of the page that has the byte at `offset`.
+    pub fn page_number(&self, offset: u64) -> u64 {
+        offset.checked_div(self.page_size).unwrap_or_default()
+    }
+
+    /// Returns the size of a page in bytes, even if the file claims an impossible one.
+    pub fn page_len(&self) -> u64 {
+        self.page_size.max(MIN_PAGE_LEN)
+    }
+
+    /// Returns true if the bytes at `offset` have the header of the page that belongs there. The
+    /// middle of a large value has not.
+    pub fn has_page_at(&self, offset: u64) -> bool {
+        let header = self.read::<8>(offset);
+        header.is_ok_and(|header| u64_at(&header, 0) == self.page_number(offset))
+    }
+
+    fn invalid_page(&self, offset: u64) -> io::Error {
+        let why = format!("its page {} is invalid", self.page_number(offset));
+        io::Error::new(ErrorKind::InvalidData, why)
     }
 
     /// Reads a page and its elements into the two buffers, and returns the length of its content.

@@ -6,6 +6,7 @@ mod kubernetes_version;
 mod mvcc;
 mod open;
 pub mod remote;
+mod salvage;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -13,6 +14,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use aws_lc_rs::digest::{Context, SHA256};
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::hex;
 use quorate_engine::world::Host;
@@ -21,7 +23,7 @@ use quorate_providers::kube::encryption::key_name_in;
 use self::bolt::{Database, ReadAt};
 
 pub use self::mvcc::Revision;
-pub use self::open::OpenSnapshot;
+pub use self::open::{IfDamaged, OpenSnapshot};
 
 /// The length of the trailing checksum.
 const CHECKSUM_LEN: u64 = 32;
@@ -241,13 +243,9 @@ fn read_error(path: &Path, error: &io::Error) -> Box<Diagnostic> {
     Box::new(Diagnostic::error("Cannot read snapshot", detail))
 }
 
-/// Tells damage in the file from a failure of the disk that has it.
 fn scan_failure(name: &str, error: &io::Error) -> Diagnostic {
     let path = Path::new(name);
-    match error.kind() {
-        io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => *unreadable(path, error),
-        _ => *read_error(path, error),
-    }
+    if salvage::is_damage(error) { *unreadable(path, error) } else { *read_error(path, error) }
 }
 
 fn not_a_snapshot(path: &Path) -> Box<Diagnostic> {
@@ -262,7 +260,11 @@ fn unreadable(path: &Path, error: &io::Error) -> Box<Diagnostic> {
 
 fn corrupt(path: &Path, why: &str) -> Box<Diagnostic> {
     let detail = format!("{} {why}.", path.display());
-    let help = "Do not restore this file. Copy it again from its source, or use another snapshot.";
+    let help = help!(
+        "Do not restore this file. Copy it again from its source, or use another snapshot. If it \
+         is the only copy, `{}` recovers the keys that are still readable.",
+        Quorate::SnapshotExport
+    );
     Box::new(Diagnostic::external("Corrupt snapshot", detail).help(help))
 }
 

@@ -73,6 +73,11 @@ pub(super) fn parse<'r>(id: &[u8], record: &'r [u8]) -> io::Result<(Id, Option<R
     Ok((*id, Some(revision)))
 }
 
+/// Tells the key of an entry in the bucket `key` from those in other buckets.
+pub(super) fn is_revision(id: &Id) -> bool {
+    id[8] == b'_'
+}
+
 /// Returns the main revision with which an entry's key begins.
 pub(super) fn number_in(id: &[u8]) -> u64 {
     id.first_chunk().map_or(0, |bytes| u64::from_be_bytes(*bytes))

@@ -8,7 +8,20 @@ use quorate_engine::diag::Diagnostic;
 
 use super::bolt::Database;
 use super::mvcc::{self, Revision};
+use super::salvage::{Gap, Salvage};
 use super::{Digests, Snapshot, compact_revision, not_a_snapshot, read_error, scan_failure};
+
+/// The most gaps that an error lists, and the most pages of each.
+const MAX_LISTED: usize = 5;
+
+/// What to do with a file that is truncated, fails its checksum or has invalid pages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IfDamaged {
+    /// Fail. Figures about a part of the data would mislead.
+    Refuse,
+    /// Read the rest, and set [`OpenSnapshot::damage`].
+    Salvage,
+}
 
 /// A snapshot whose checksum was verified, if it has one. It needs no path, so a download can be a
 /// file without a name, which no crash leaves behind.
@@ -17,13 +30,16 @@ pub struct OpenSnapshot {
     pub name: String,
     /// The length of the file in bytes.
     pub size: u64,
-    /// SHA-256 of the whole file, lower-case hex.
+    /// SHA-256 of the whole file, lower-case hex. It is empty if the verification has failed.
     pub sha256: String,
     /// The latest revision that a scan visits.
     pub revision: u64,
     /// False for a copy of a member's database, in which damage can go unnoticed.
     pub has_checksum: bool,
+    /// The error with which a command must end, because only a part of the file is readable.
+    pub damage: Option<Diagnostic>,
     database: Database,
+    salvage: Option<Salvage>,
 }
 
 impl OpenSnapshot {
@@ -31,9 +47,53 @@ impl OpenSnapshot {
     ///
     /// # Errors
     /// Fails if the file is unreadable, not a snapshot, truncated or corrupt.
-    pub fn at(path: &Path) -> Result<OpenSnapshot, Diagnostic> {
+    pub fn at(path: &Path, if_damaged: IfDamaged) -> Result<OpenSnapshot, Diagnostic> {
         let file = File::open(path).map_err(|error| *read_error(path, &error))?;
-        OpenSnapshot::of(file, path.display().to_string())
+        OpenSnapshot::open(file, path.display().to_string(), if_damaged)
+    }
+
+    /// Like [`OpenSnapshot::at`], for a file that is open.
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable, not a snapshot, or damaged beyond what was asked for.
+    pub fn open(file: File, name: String, if_damaged: IfDamaged) -> Result<Self, Diagnostic> {
+        match if_damaged {
+            IfDamaged::Refuse => OpenSnapshot::of(file, name),
+            IfDamaged::Salvage => OpenSnapshot::salvaged(file, name),
+        }
+    }
+
+    fn salvaged(file: File, name: String) -> Result<OpenSnapshot, Diagnostic> {
+        let path = Path::new(&name);
+        let read_error = |error| *read_error(path, &error);
+        let size = file.metadata().map_err(read_error)?.len();
+        let verified = OpenSnapshot::of(file.try_clone().map_err(read_error)?, name.clone());
+        let database = Database::open(file).map_err(read_error)?;
+        let mut database = database.ok_or_else(|| *not_a_snapshot(path))?;
+        database.size = database.size.min(size);
+        let salvage = Salvage::of(&database).map_err(read_error)?;
+        // A valid checksum does not rule out gaps, because a member sends its pages as they are.
+        let (sha256, defect) = match verified {
+            Ok(snapshot) if salvage.gaps.is_empty() => return Ok(snapshot),
+            Ok(snapshot) => (snapshot.sha256, format!("{name} is damaged.")),
+            Err(error) => (String::new(), error.detail),
+        };
+        let damage = incomplete(defect, &salvage.gaps);
+        let Some(revision) = salvage.revision() else {
+            let detail = format!("{}\nNo key in it is readable.", damage.detail);
+            let help = "Copy it again from its source, or use another snapshot.";
+            return Err(Diagnostic::external("Corrupt snapshot", detail).help(help));
+        };
+        Ok(OpenSnapshot {
+            name,
+            size,
+            sha256,
+            revision,
+            has_checksum: false,
+            damage: Some(damage),
+            database,
+            salvage: Some(salvage),
+        })
     }
 
     /// Verifies a file from its start.
@@ -49,7 +109,8 @@ impl OpenSnapshot {
             Snapshot::verify_file(copy, path, path, Digests::of).map_err(|error| *error)?;
         let database = Database::open(file).map_err(read_error)?;
         let database = database.ok_or_else(|| *not_a_snapshot(path))?;
-        Ok(OpenSnapshot { name, size, sha256, revision, has_checksum, database })
+        let (damage, salvage) = (None, None);
+        Ok(OpenSnapshot { name, size, sha256, revision, has_checksum, damage, database, salvage })
     }
 
     /// Returns the size in bytes that counts toward etcd's quota. A member's own file is longer,
@@ -86,6 +147,43 @@ impl OpenSnapshot {
                 visit(revision);
             }
         };
-        mvcc::scan(&self.database, visit).map_err(|error| scan_failure(&self.name, &error))
+        let scanned = match &self.salvage {
+            Some(salvage) => salvage.scan(&self.database, visit).map(|()| self.database.size),
+            None => mvcc::scan(&self.database, visit),
+        };
+        scanned.map_err(|error| scan_failure(&self.name, &error))
     }
+}
+
+/// Says what the data of a file with this `defect` lacks.
+fn incomplete(defect: String, gaps: &[Gap]) -> Diagnostic {
+    let mut lines = vec![defect];
+    lines.extend(gaps.iter().take(MAX_LISTED).map(describe));
+    if gaps.len() > MAX_LISTED {
+        lines.push(format!("  - There are {} more such gaps.", gaps.len() - MAX_LISTED));
+    }
+    let consequence = if gaps.is_empty() {
+        "Its pages are readable, but any key or value may have been altered."
+    } else {
+        "A key that was written or deleted then can be missing, have an earlier value, or be back."
+    };
+    let help = format!("{consequence} Review the export, and prefer an intact snapshot.");
+    Diagnostic::external("Snapshot is damaged", lines.join("\n")).help(help)
+}
+
+fn describe(gap: &Gap) -> String {
+    let numbers = Vec::from_iter(gap.pages.iter().take(MAX_LISTED).map(u64::to_string)).join(", ");
+    let pages = match gap.pages.len() {
+        0 => "The root page".to_owned(),
+        1 => format!("Page {numbers}"),
+        count if count <= MAX_LISTED => format!("Pages {numbers}"),
+        count => format!("Pages {numbers} and {} more", count - MAX_LISTED),
+    };
+    let writes = match gap.bounds() {
+        [Some(after), Some(before)] => format!("the writes between revisions {after} and {before}"),
+        [Some(after), None] => format!("the writes after revision {after}"),
+        [None, Some(before)] => format!("the writes before revision {before}"),
+        [None, None] => "all writes".to_owned(),
+    };
+    format!("  - {pages} led to {writes}. Other pages have {} of them.", gap.found)
 }

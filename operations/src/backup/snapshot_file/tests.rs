@@ -122,7 +122,7 @@ fn scan_error(change: impl FnOnce(&mut [u8])) -> String {
     change(&mut database);
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, database).unwrap();
-    let error = OpenSnapshot::at(file.path()).unwrap().scan(|_| ()).unwrap_err();
+    let error = OpenSnapshot::at(file.path(), IfDamaged::Refuse).unwrap().scan(|_| ()).unwrap_err();
     assert_eq!(error.summary, "Corrupt snapshot");
     // The errors about a download name its origin.
     let download = Snapshot::read_copy(file.path(), "s3://b/k".as_ref()).unwrap();
@@ -147,7 +147,7 @@ fn pages_that_repeat_or_overlap_are_rejected() {
     let overlap = scan_error(|database| {
         leaves().for_each(|leaf| database[leaf + first_value_len] = 200);
     });
-    assert!(overlap.ends_with("it contains invalid pages."), "{overlap}");
+    assert!(overlap.contains("its page ") && overlap.ends_with(" is invalid."), "{overlap}");
 
     let reordered = scan_error(|database| {
         for start in memchr::memmem::find_iter(SAVED, b"\0\0\0\0\0\0\0\x05_") {
@@ -206,9 +206,70 @@ fn snapshot_of_a_restored_cluster_is_readable() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, include_bytes!("testdata/restored.db")).unwrap();
     let mut keys = Vec::new();
-    let snapshot = OpenSnapshot::at(file.path()).unwrap();
+    let snapshot = OpenSnapshot::at(file.path(), IfDamaged::Refuse).unwrap();
     snapshot.scan(|revision| keys.push(revision.key.to_vec())).unwrap();
     assert_eq!(keys.len(), 150);
     assert_eq!(keys.last().unwrap(), b"after-restore");
     assert_eq!(Snapshot::read(file.path()).unwrap().revision, 1_000_000_153);
+}
+
+/// Returns the revisions that are salvaged from a file, and the description of its damage.
+fn salvaged(content: &[u8]) -> Result<(Vec<u64>, String), Diagnostic> {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, content).unwrap();
+    let snapshot = OpenSnapshot::at(file.path(), IfDamaged::Salvage)?;
+    let mut numbers = Vec::new();
+    snapshot.scan(|revision| numbers.push(revision.number))?;
+    Ok((numbers, snapshot.damage.map(|damage| damage.detail).unwrap_or_default()))
+}
+
+#[test]
+fn zeroed_page_loses_only_its_own_revisions_and_is_named() {
+    const PAGE: usize = 4096;
+    let database = &SAVED[..SAVED.len() - 32];
+    let (all, damage) = salvaged(database).unwrap();
+    assert_eq!((&all, &*damage), (&Vec::from_iter(2..=152), ""));
+    let mut pages_with_losses = 0;
+    for (number, page) in database.chunks(PAGE).enumerate() {
+        let mut damaged = database.to_vec();
+        damaged[number * PAGE..][..PAGE].fill(0);
+        let (left, damage) = salvaged(&damaged).unwrap();
+        assert!(left.is_sorted_by(|first, next| first < next), "page {number}");
+        for lost in all.iter().filter(|revision| !left.contains(revision)) {
+            let id = [&lost.to_be_bytes()[..], b"_"].concat();
+            let is_leaf_with_it = page[8] == 2 && memchr::memmem::find(page, &id).is_some();
+            // Without the newer meta page, the database is as it was one transaction earlier.
+            assert!(is_leaf_with_it || number < 2, "page {number} has lost revision {lost}");
+        }
+        if left != all && number >= 2 {
+            assert!(damage.contains(&format!("Page {number} led to the writes")), "{damage}");
+            pages_with_losses += 1;
+        }
+    }
+    assert!(pages_with_losses > 0);
+}
+
+#[test]
+fn truncated_or_altered_file_is_salvaged_and_reported() {
+    let mut flipped = SAVED.to_vec();
+    *flipped.last_mut().unwrap() ^= 1;
+    let (left, damage) = salvaged(&flipped).unwrap();
+    assert!(left.len() == 151 && damage.ends_with("does not match its checksum."), "{damage}");
+    let (left, damage) = salvaged(&SAVED[..SAVED.len() - 10_000]).unwrap();
+    assert!(!left.is_empty() && damage.contains("is truncated"), "{damage}");
+    assert!(salvaged(&SAVED[..5000]).unwrap_err().detail.ends_with("No key in it is readable."));
+}
+
+#[test]
+fn salvage_never_panics_or_loops_on_corrupt_input() {
+    let database = &SAVED[..SAVED.len() - 32];
+    for at in (0..database.len()).filter(|at| at % 4096 < 80 && database[*at] != 0) {
+        for other in [0, 0xff, database[at] ^ 1] {
+            let mut damaged = database.to_vec();
+            damaged[at] = other;
+            if let Ok((left, _)) = salvaged(&damaged) {
+                assert!(left.is_sorted(), "{other} at {at}");
+            }
+        }
+    }
 }

@@ -85,10 +85,12 @@ impl StoredNamespace {
         let mut deleted = None;
         if only.is_some() {
             deleted = deleted_objects(scan, |object| {
-                object.namespace == Some(name) && wanted_name.is_none_or(|wanted| wanted == object.name)
+                object.namespace == Some(name)
+                    && wanted_name.is_none_or(|wanted| wanted == object.name)
             })?;
         }
-        let mut stored = StoredNamespace { name: name.to_owned(), only, values, transient, deleted };
+        let mut stored =
+            StoredNamespace { name: name.to_owned(), only, values, transient, deleted };
         // A second pass, because all CRDs of a cluster can take hundreds of megabytes.
         let resources = stored.resources();
         if resources.iter().any(|resource| resource.contains('.')) {
@@ -216,7 +218,8 @@ fn deleted_objects(
 /// that write is encrypted or compacted, the revision with the most objects has to do.
 fn revision_before_deletion(scan: Scan<'_>, name: &str) -> Result<Option<Recoverable>, Diagnostic> {
     let key = format!("{REGISTRY}{NAMESPACES}/{name}");
-    let is_terminating = |value: &[u8]| value.windows(TERMINATING.len()).any(|part| part == TERMINATING);
+    let is_terminating =
+        |value: &[u8]| value.windows(TERMINATING.len()).any(|part| part == TERMINATING);
     let mut was_active = false;
     let mut last_active = None;
     let mut has_value = false;
