@@ -204,6 +204,52 @@ mod slow {
         }
     }
 
+    #[test]
+    #[ignore = "needs the lab"]
+    fn kubespray_is_named_and_its_return_is_noticed_and_undone() {
+        const FILES: &str = "/etc/etcd.env /etc/systemd/system/etcd.service";
+        let layout = LAYOUTS.iter().find(|layout| layout.name == "kubespray").unwrap();
+        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+        layout.make();
+        let [ca, certificate, key, ca_key] = layout.pki.map(str::to_owned);
+        let client = Client::with("h1", [ca, certificate, key]);
+        client.wait_until_healthy();
+        let workspace = Workspace::empty();
+        let adopted = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+        assert!(adopted.err.contains("--skip-tags=etcd"), "{}", adopted.err);
+        let key = lab::on("h1", &format!("cat {ca_key}"));
+        std::fs::write(workspace.work().join("key.vars"), format!("ca_key = <<EOT\n{key}EOT\n"))
+            .unwrap();
+        workspace.run(&[&APPLY[..], &["-var-file=key.vars"]].concat()).expect_exit(0);
+        workspace.shell("rm imports.hcl key.vars");
+        let is_noticed =
+            || workspace.run(&["status"]).err.contains("Kubespray has taken etcd back");
+        assert!(!is_noticed());
+
+        let hosts = ["h1", "h2", "h3"];
+        for (host, name) in hosts.into_iter().zip(layout.members) {
+            lab::on(host, &format!("tar -cPf /root/kubespray.tar {FILES}"));
+            workspace.edit(&format!("    \"{name}\",\n"), "");
+        }
+        for (from, to) in layout.upgrade {
+            workspace.edit(from, &to.replace("RELEASE", &release("3.5.36")));
+        }
+        workspace.run(&APPLY).expect_exit(0);
+        assert!(!is_noticed());
+
+        for host in hosts {
+            lab::on(
+                host,
+                "tar -xPf /root/kubespray.tar; systemctl daemon-reload; systemctl restart etcd",
+            );
+        }
+        client.wait_until_healthy();
+        assert!(is_noticed());
+        workspace.run(&APPLY).expect_exit(0);
+        assert!(!is_noticed());
+        workspace.run(&PLAN).expect_exit(0);
+    }
+
     /// The state is lost, and with it the only copy of the CA key. The members can still be
     /// adopted, and the CA rotated before it expires.
     #[test]

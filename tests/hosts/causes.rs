@@ -184,6 +184,24 @@ mod slow {
             self.assert_cause("peer_certificate_rejected", &["TLS handshake with infra0"]);
         }
 
+        /// A wrong MTU on the way to the member, whose previous process was killed long ago.
+        fn large_packets_dropped(&self) {
+            lab::on("h3", "pkill -KILL -x etcd; sleep 3; systemctl restart etcd");
+            self.client.wait_until_healthy();
+            lab::on(
+                "h3",
+                "for peer in 11 12; do
+                   iptables -I INPUT -s 10.77.0.$peer -m length --length 1451:65535 -j DROP
+                 done",
+            );
+            assert!(
+                self.client.run(HOSTS[0].2, &["put", "large", &"A".repeat(9000)]).status.success()
+            );
+            let advice = self.assert_cause("member_down", &[]);
+            assert!(advice.contains("large packets") && !advice.contains("apply"), "{advice}");
+            assert!(!self.workspace.run(&["status"]).err.contains("Its last run"));
+        }
+
         fn removed_member(&self) {
             let list = self.workspace.run(&["etcdctl", "member", "list"]).expect_exit(0).out;
             let id = list.lines().find(|line| line.contains("infra2")).unwrap().split(',').next();
@@ -218,6 +236,7 @@ mod slow {
                     Cluster::rejected_certificate,
                     restore_routes,
                 ));
+                causes.push(("large packets", Cluster::large_packets_dropped, "iptables -F INPUT"));
                 causes.push(("hung disk", Cluster::hung_disk, "true"));
             }
             let mut failed = Vec::new();

@@ -37,6 +37,7 @@ mod lifecycle;
 mod listeners;
 mod live_cluster;
 mod members;
+mod no_backup;
 mod offline;
 mod patroni;
 mod pki_layouts;

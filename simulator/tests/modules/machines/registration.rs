@@ -48,7 +48,8 @@ async fn taints_converge_without_a_restart_unless_they_evict() {
     let evicting = hcl.replace("NoSchedule", "NoExecute");
     assert_fails(cluster.apply(&evicting).await, &["would delete the pods on worker0"]);
 
-    cluster.bench.apply(&registered("")).await;
+    let reverted = cluster.bench.apply(&registered("")).await;
+    assert!(text(&reverted.diagnostics).contains("Node will take no new pods"));
     assert_eq!(taints("cp1")[0]["key"], "node-role.kubernetes.io/control-plane");
     assert_eq!(taints("worker0"), json!([]));
 }
