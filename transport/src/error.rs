@@ -176,6 +176,12 @@ fn diagnose(output: &str) -> (&'static str, &'static str) {
         ),
         ("invalid user", "No such user", "Create the user on the host first."),
         ("invalid group", "No such group", "Create the group on the host first."),
+        // It comes before the next entry, because a registry also says "not found".
+        (
+            "failed to pull image",
+            "Step failed on a host",
+            "Check that the registry has this image, and that the host can reach it.",
+        ),
         ("not found", "Step failed on a host", "A dependency of this step is not installed."),
     ];
     let known = table.iter().find(|(text, _, _)| output.contains(text));
@@ -207,6 +213,12 @@ mod tests {
         assert_eq!(full.summary, "Disk full");
         assert!(full.detail.starts_with("h1: `write /x` failed.\nhead:"));
         assert_eq!(step_failed("h1", "x", "").summary, "Step failed on a host");
+    }
+
+    #[test]
+    fn missing_image_is_not_taken_for_a_missing_program() {
+        let (_, help) = diagnose("failed to pull image \"kube-proxy:v1.34.3\": not found");
+        assert!(help.contains("registry"), "{help}");
     }
 
     #[test]
