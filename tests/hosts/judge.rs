@@ -12,6 +12,10 @@ const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/workload");
 /// How long a client retries a request.
 const RETRY_TIME: Duration = Duration::from_secs(10);
 
+/// How long an API server keeps sending requests to a member that has lost power: the keepalive
+/// timeout of its etcd client. (k8s.io/apiserver: storagebackend/factory/etcd3.go)
+const ETCD_KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// Deploys the workload, and waits for it. All later requests use the `admin.conf` that this host
 /// has now.
 pub fn deploy(host: &str) {
@@ -121,6 +125,13 @@ impl Gaps {
     pub fn assert_kept_serving(&self) {
         self.assert_service_kept_serving();
         assert!(self.api <= RETRY_TIME, "the API stopped serving: {self:?}");
+    }
+
+    /// Like [`Gaps::assert_kept_serving`], if an etcd member has lost power meanwhile.
+    pub fn assert_kept_serving_after_power_cut(&self) {
+        self.assert_service_kept_serving();
+        let limit = ETCD_KEEPALIVE_TIMEOUT + RETRY_TIME;
+        assert!(self.api <= limit, "the API stopped serving: {self:?}");
     }
 
     /// Asserts that the Service answered each request in time.

@@ -27,15 +27,15 @@ fn is_created(cluster: &mut SharedCluster) {
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
 }
 
-/// Cuts the power of cp0, and waits until Kubernetes has noticed. The API can pause for more than
-/// ten seconds, until etcd has a leader and the API servers drop their connections to the member.
+/// Cuts the power of cp0, and waits until Kubernetes has noticed.
 fn cut_power() {
-    judge::service_keeps_serving(|| {
-        lab::lab(&["powercut", "h1"]);
-        until("cp0 is not ready", || {
-            judge::try_kubectl("wait node/cp0 --for=condition=Ready=Unknown").is_ok()
-        });
+    let watch = judge::Watch::begin();
+    lab::lab(&["powercut", "h1"]);
+    until("cp0 is not ready", || {
+        judge::try_kubectl("wait node/cp0 --for=condition=Ready=Unknown").is_ok()
     });
+    watch.end().assert_kept_serving_after_power_cut();
+    judge::assert_new_pod_works();
 }
 
 fn survives_a_power_cut(cluster: &mut SharedCluster) {
