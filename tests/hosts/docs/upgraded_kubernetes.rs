@@ -240,7 +240,8 @@ fn budget_delays_the_rest_of_the_upgrade(cluster: &mut SharedCluster) {
     let gaps = watch.end();
 
     let (plan, _) = output.split_once("Data loss").unwrap();
-    assert_contains(plan, BLOCKER);
+    assert_contains(plan, "Drain is blocked");
+    assert_contains(&output, &format!("has to wait: {BLOCKER}"));
     assert_eq!(finished(), finished_before, "kubeadm upgraded the first node again");
     assert_cluster_has(cluster, &new_version());
     gaps.assert_kept_serving();
