@@ -240,8 +240,13 @@ impl Rollout {
             }
             pods.is_some_and(|pods| pods.tolerate(taint))
         };
+        // Kubernetes takes minutes to notice a dead node while its controller manager restarts, and
+        // would put the evicted pods there. Those of a node that leaves have nothing to lose.
+        let may_be_dead =
+            |name: &str| self.cluster.unusable.contains(name) && !self.leaving.contains(&node.name);
         let others = self.survey.registered.iter().filter(|(name, _)| *name != own_name);
         others
+            .filter(|(name, _)| !may_be_dead(name))
             .filter(|(_, other)| other.taints.iter().all(is_tolerated))
             .any(|(name, other)| self.takes_pods(name, other))
     }

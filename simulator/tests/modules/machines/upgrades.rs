@@ -221,6 +221,16 @@ async fn worker_that_is_off_delays_only_itself() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn pods_are_not_evicted_to_an_unreachable_node_that_still_counts_as_ready() {
+    let cluster = Cluster::before_upgrade().await;
+    cluster.host("worker1").fault(0, HostFault::Unreachable);
+    let planned = cluster.bench.plan(&at(NEW)).await;
+    let turns = descriptions(&planned.disruptions);
+    let turn = turns.iter().find(|turn| turn.starts_with("worker0")).unwrap();
+    assert_contains(turn, "without a drain: no other node is schedulable");
+}
+
+#[tokio::test(start_paused = true)]
 async fn old_addons_are_an_unfinished_upgrade() {
     let cluster = Cluster::before_upgrade().await;
     cluster.simulation.kubernetes(|api| api.kube_proxy = Some("1.33.4".to_owned()));
