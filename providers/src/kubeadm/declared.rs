@@ -33,6 +33,20 @@ use crate::kube::yaml::without_nulls;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
+/// The sections of a `ClusterConfiguration` that Quorate reads itself, and their fields.
+const INTERPRETED_FIELDS: [&str; 10] = [
+    "apiServer",
+    "certSANs",
+    "controllerManager",
+    "dnsDomain",
+    "extraArgs",
+    "extraVolumes",
+    "networking",
+    "podSubnet",
+    "scheduler",
+    "serviceSubnet",
+];
+
 /// The field that sets the lifetime of the certificates that kubeadm issues from then on.
 pub(super) const CERTIFICATE_LIFETIME: &str = "certificateValidityPeriod";
 /// The host's CA certificates, which kubeadm mounts.
@@ -174,6 +188,10 @@ impl Declared {
         let inherited = Inherited { version: &version, encryption_file: None, cgroup_driver: None };
         declared.settings(&inherited)?;
         let cluster_configuration = Names::<DeclaredAttrs>::cluster_configuration;
+        if let Some((written, meant)) = declared.miscapitalized_field() {
+            let detail = format!("kubeadm has no field `{written}`. Did you mean `{meant}`?");
+            return Err(attrs::invalid(cluster_configuration, detail));
+        }
         if let Some(path) = declared.encryption_file()
             && let Some(why) = objection_to_path(&path)
         {
@@ -216,6 +234,18 @@ impl Declared {
             }
         }
         Ok(())
+    }
+
+    /// Returns a field that is one of the [`INTERPRETED_FIELDS`] except for its case, and that one.
+    ///
+    /// kubeadm would name it too, but only after a check here had blamed the missing field.
+    fn miscapitalized_field(&self) -> Option<(&str, &'static str)> {
+        let sections = self.cluster.values().filter_map(Json::as_object);
+        let mut names = self.cluster.keys().chain(sections.flat_map(Map::keys));
+        names.find_map(|name| {
+            let is_meant = |known: &&str| *known != name && known.eq_ignore_ascii_case(name);
+            Some((name.as_str(), INTERPRETED_FIELDS.into_iter().find(is_meant)?))
+        })
     }
 
     /// Returns why `path` cannot be one of the `control_plane_files`, or `None` if it can.
@@ -457,6 +487,19 @@ mod tests {
             assert_eq!(new["scheduler"]["extraArgs"], list);
             assert_eq!(new["proxy"], json!({ "disabled": true }));
             assert_eq!(new["kubernetesVersion"], "v1.34.1+vendor");
+        }
+    }
+
+    #[test]
+    fn miscapitalized_field_is_named() {
+        for (cluster, expected) in [
+            ("apiserver: {extraArgs: {v: 2}}", Some(("apiserver", "apiServer"))),
+            ("networking: {podsubnet: 10.244.0.0/16}", Some(("podsubnet", "podSubnet"))),
+            ("networking: {podSubnet: 10.244.0.0/16}", None),
+        ] {
+            let config = config(cluster, None);
+            assert_eq!(Declared::of(&config).unwrap().miscapitalized_field(), expected);
+            assert_eq!(Declared::check(&config).is_err(), expected.is_some());
         }
     }
 
