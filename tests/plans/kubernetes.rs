@@ -115,6 +115,31 @@ async fn changes_of_nodes_have_an_order_and_a_downtime() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn first_plan_lists_hardening_under_access_only_if_it_is_weakened() {
+    let inputs = r#"
+        files                 = local.files
+        kubelet_configuration = local.kubelet
+        cluster_configuration = { apiServer = local.api_server, scheduler = local.scheduler }"#;
+    let hardened = hcl(inputs) + include_str!("../../examples/three-machines/hardening.hcl");
+    let cluster = SimulatedCluster::of(&HOSTS);
+    for unit in ["containerd.service", "haproxy.service"] {
+        cluster.fakes[3].unit(unit, "active", "enabled", &[]);
+    }
+    for (setting, strong, weak) in [
+        ("profiling", "profiling = false", "profiling = true"),
+        ("tls-cipher-suites", "RSA_WITH_AES_128_GCM_SHA256", "RSA_WITH_RC4_128_SHA"),
+        ("tlsCipherSuites", "TLS_ECDHE_RSA", "TLS_RSA"),
+        ("audit-log-path", "/var/log/kubernetes/audit.log", "/dev/null"),
+    ] {
+        for (hcl, is_listed) in [(hardened.clone(), false), (hardened.replace(strong, weak), true)]
+        {
+            let plan = cluster.plan(&hcl, Goal::Converge, NOW).await;
+            assert_eq!(summary(&plan).contains(setting), is_listed, "{setting}: {plan}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn restart_of_the_only_api_server_is_downtime() {
     let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
     let plan = cluster.plan(&hcl(AUDIT).replace(SECOND_NODE, ""), Goal::Converge, NOW).await;

@@ -7,6 +7,7 @@
 mod certificates;
 mod firewall;
 mod hosts;
+mod initial;
 mod listeners;
 mod resources;
 mod routine;

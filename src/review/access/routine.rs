@@ -5,6 +5,7 @@
 
 use quorate_providers::release::Product;
 
+use super::initial;
 use crate::review::changes::releases;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Baseline, Comparison, Setting};
@@ -146,7 +147,11 @@ const OFFICIAL_IMAGES: &str = "registry.k8s.io/etcd";
 
 /// Returns true if a setting does not belong in the field `Access`.
 pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
-    if matches!(comparison.baseline, Baseline::Defaults) && is_module_default(comparison, setting) {
+    let is_first = matches!(comparison.baseline, Baseline::Defaults);
+    if is_first && is_module_default(comparison, setting) {
+        return true;
+    }
+    if is_first && initial::is_harmless(comparison, setting) {
         return true;
     }
     if is_member(&comparison.object.addr) {
