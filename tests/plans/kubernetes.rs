@@ -158,3 +158,20 @@ async fn upgrade_names_its_versions_its_order_and_a_blocking_budget() {
     golden("kubernetes-upgrade", summary(&plan));
     assert!(plan.contains("disruption budget"), "{plan}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_minor_version_of_a_kubelet_waits_for_another_api_server() {
+    let at = |version: &str| hcl(&format!("kubernetes_version = {version:?}"));
+    let cluster = running(&at("1.34.1")).await;
+    // The components of the first node are a part of the `kubeadm_cluster`.
+    for (version, expected) in [("1.34.2", 0), ("1.35.0", 1)] {
+        let made = cluster.run(&at(version), Goal::Converge, NOW, false).await;
+        let objects = made.planning.unwrap().plan.objects;
+        let address = r#"module.kubernetes.kubeadm_node.control_plane["cp0"]"#;
+        let node = objects.iter().find(|object| object.addr.to_string() == address).unwrap();
+        let steps: Vec<String> =
+            node.change.steps().iter().map(|step| step.op.to_string()).collect();
+        let gates = steps.iter().filter(|step| step.contains("another API server"));
+        assert_eq!(gates.count(), expected, "{steps:#?}");
+    }
+}
