@@ -26,7 +26,8 @@ pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
         });
         lines.extend(held_back.iter().cloned());
         let inputs = inputs_with_host(&host.name, objects).into_iter();
-        let places = Vec::from_iter(inputs.map(|(module, input)| format!("`{input}` in {module}")));
+        let places: Vec<String> =
+            inputs.map(|(module, input)| format!("`{input}` in {module}")).collect();
         let place =
             if places.is_empty() { "the configuration".to_owned() } else { places.join(" and ") };
         lines.push(format!(

@@ -217,7 +217,10 @@ impl<O: Operator> Restoring<'_, O> {
         let member = members.find(|member| *member.name == *survivor.name)?;
         let database = self.newest_database(&[member]).await;
         let newer = database.filter(|database| Some(database.revision) > highest);
-        let mut advice = Vec::from_iter(newer.map(|database| self.advice_to_restore(&database)));
+        let mut advice = Vec::new();
+        if let Some(database) = newer {
+            advice.push(self.advice_to_restore(&database));
+        }
         if highest.is_none() {
             let own = format!("{}:{}", member.host, data_dir::database(&member.data_dir));
             advice.push(help!(

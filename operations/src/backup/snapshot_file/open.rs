@@ -172,7 +172,8 @@ fn incomplete(defect: String, gaps: &[Gap]) -> Diagnostic {
 }
 
 fn describe(gap: &Gap) -> String {
-    let numbers = Vec::from_iter(gap.pages.iter().take(MAX_LISTED).map(u64::to_string)).join(", ");
+    let numbers: Vec<String> = gap.pages.iter().take(MAX_LISTED).map(u64::to_string).collect();
+    let numbers = numbers.join(", ");
     let pages = match gap.pages.len() {
         0 => "The root page".to_owned(),
         1 => format!("Page {numbers}"),
