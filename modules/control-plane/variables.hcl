@@ -10,7 +10,7 @@ variable "etcd" {
 
 variable "nodes" {
   type        = map(string)
-  description = "The control plane nodes, as a map from node name to the IP address of its API server. Their kubelets must not run etcd members."
+  description = "The control plane nodes, as a map from node name to the IP address of its API server. Their kubelets must not run etcd members, unless those are `stacked`."
 
   validation {
     condition     = length(var.nodes) > 0 && alltrue([for address in var.nodes : can(cidrhost("${address}/32", 0))])
@@ -19,6 +19,14 @@ variable "nodes" {
   validation {
     condition     = alltrue([for name in keys(var.nodes) : can(regex("^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", name))])
     error_message = "A node name may contain only lowercase letters, digits, '-' and '.'."
+  }
+  validation {
+    condition     = !local.stacked || toset(keys(var.nodes)) == toset(try(var.etcd.kubernetes_nodes.stacked, []))
+    error_message = "With stacked etcd, the nodes must be the members. To add a node, first convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
+  }
+  validation {
+    condition     = length(setsubtract(keys(var.nodes), try(var.etcd.kubernetes_nodes.control_planes, []))) == length(var.nodes)
+    error_message = "A node cannot also be in `control_planes` of the etcd module, which is for API servers that another tool owns. See docs/adopt-kubernetes.md, \"Move from control_planes to the module\"."
   }
 }
 
@@ -81,6 +89,10 @@ variable "kubernetes_version" {
     condition     = var.kubernetes_version == null ? true : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
     error_message = "kubernetes_version must be an exact release, such as 1.34.3."
   }
+  validation {
+    condition     = var.kubernetes_version == null || !local.stacked
+    error_message = "Quorate cannot install or upgrade Kubernetes while kubeadm runs etcd. First convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
+  }
 }
 
 variable "kubernetes_mirror" {
@@ -115,7 +127,7 @@ variable "kubelet_configuration" {
 variable "files" {
   type        = map(string)
   default     = {}
-  description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. A content is stored in plaintext, unless it is sensitive."
+  description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. A content is stored in plaintext, unless it is sensitive. If it is null, the file stays as the nodes have it, and is sealed in the state for new nodes."
 }
 
 variable "encryption_keys" {

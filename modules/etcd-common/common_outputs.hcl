@@ -28,6 +28,11 @@ output "hosts" {
   description = "A map from member name to data.host."
 }
 
+output "kubernetes_nodes" {
+  value       = { stacked = keys(local.stacked_members), control_planes = keys(var.control_planes) }
+  description = "For the `control-plane` module, the names of the `stacked` members and of the `control_planes`."
+}
+
 output "apiserver_flags" {
   value = [
     "--etcd-servers=${join(",", etcd_cluster.this.endpoints)}",

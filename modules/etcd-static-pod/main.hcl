@@ -5,6 +5,7 @@ locals {
   certificates_dir       = coalesce(var.certificates_dir, var.name == "etcd" ? "/etc/kubernetes/pki" : "/etc/kubernetes/pki/${var.name}")
   restricts_new_clusters = false
   peer_cas               = []
+  stacked_members        = {}
   adopted_peer_ca        = { name = null, certificate_pem = null, chain_pem = null, private_key_pem = null, sign_command = null }
 }
 

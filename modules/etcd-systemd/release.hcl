@@ -7,7 +7,7 @@
 # version restarts it.
 locals {
   release         = var.etcd_version == null ? "" : "${var.etcd_version}${var.install_dir == "/opt" ? "" : var.install_dir}"
-  release_members = var.etcd_version == null ? {} : { for name, address in var.members : name => var.etcd_version }
+  release_members = var.etcd_version == null ? {} : { for name, address in local.services : name => var.etcd_version }
   release_tools   = var.etcd_version == null ? [] : startswith(var.etcd_version, "3.4.") ? ["etcdctl"] : ["etcdctl", "etcdutl"]
   release_files = merge([
     for member, version in local.release_members : { for name in concat(["etcd"], local.release_tools) : "${member}/${local.release}/${name}" => { member = member, version = version, name = name } }

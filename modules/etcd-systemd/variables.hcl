@@ -229,6 +229,22 @@ variable "peer_ca_sign_command" {
 
 ## Kubernetes
 
+variable "stacked" {
+  type        = bool
+  default     = false
+  nullable    = false
+  description = "If true, the members are still the static pods of an adopted kubeadm cluster. Quorate renews their certificates, and saves and restores snapshots. Removing the input converts them to systemd, one at a time."
+
+  validation {
+    condition     = !var.stacked || var.etcd_version != null
+    error_message = "stacked requires the members' version in etcd_version."
+  }
+  validation {
+    condition     = !var.stacked || length(var.keep_existing_config) == 0
+    error_message = "Stacked members keep their configuration anyway. Remove keep_existing_config."
+  }
+}
+
 variable "control_planes" {
   type        = map(string)
   default     = {}

@@ -7,6 +7,10 @@ use quorate_engine::advice::{Argument, Help, Quorate, help};
 /// The page for clusters without a state, on which only `status HOST` and `snapshot save` work.
 pub const REPAIR_GUIDE: &str = "docs/repair-before-adoption.md";
 
+/// The edit that converts kubeadm's stacked members.
+pub const CONVERT: &str = "Convert the members to systemd: remove `stacked = true` from the etcd \
+                           module, and apply. See docs/adopt-kubernetes.md.";
+
 /// The advice to upgrade a cluster without a state.
 pub fn upgrade_by_hand() -> Help {
     help!(

@@ -47,6 +47,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "peer_tls.hcl",
             "release.hcl",
             "slice.hcl",
+            "stacked.hcl",
             "variables.hcl"
         ),
         module!("host-preparation", "main.hcl", "variables.hcl"),

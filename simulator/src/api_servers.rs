@@ -78,13 +78,16 @@ impl Simulation {
 
 impl Inner {
     /// Answers the query for a node's keys.
-    pub(super) fn keys(&self, host: &str, world: &World) -> Reply {
+    pub(super) fn keys(&self, host: &str, world: &World, captured: &Json) -> Reply {
         let file = |name: &str| world.text(&format!("/etc/kubernetes/{name}"));
         let pki = world
             .files
             .keys()
             .filter(|of| of.starts_with("/etc/kubernetes/pki/") && !of.contains("etcd"))
             .filter(|path| !path.contains("apiserver") && !path.ends_with(".yaml"));
+        let is_captured =
+            |path: &&String| captured.as_array().is_some_and(|all| all.contains(&json!(path)));
+        let pki = pki.chain(world.files.keys().filter(is_captured));
         let manifest = world.text(API_SERVER).or(file("kube-apiserver.yaml.stopped"));
         let encryption = manifest.and_then(encryption::mount_in).map(|mount| {
             let text = world.text(&mount.path).unwrap_or_default();

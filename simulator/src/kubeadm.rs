@@ -76,8 +76,11 @@ impl Config {
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let mut command = vec![name.to_owned()];
         if section == "apiServer" {
-            let endpoints: Vec<_> =
+            let mut endpoints: Vec<_> =
                 list(&cluster["etcd"]["external"]["endpoints"]).map(text).collect();
+            if cluster["etcd"]["local"].is_object() {
+                endpoints = vec!["https://127.0.0.1:2379".to_owned()];
+            }
             let subnet = text(&cluster["networking"]["serviceSubnet"]);
             command.push(format!("--advertise-address={}", self.address()));
             command.push(format!("--etcd-servers={}", endpoints.join(",")));

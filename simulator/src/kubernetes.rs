@@ -61,6 +61,8 @@ struct Node {
     has_kubelet: bool,
     kubelet_version: Option<String>,
     api_server_version: Option<String>,
+    /// The address that its API server advertises.
+    address: Option<String>,
     has_disk_pressure: bool,
     /// The components that would work if they were elected.
     candidates: Vec<&'static str>,
@@ -87,6 +89,7 @@ impl Kubernetes {
             has_kubelet: has_kubelet(world),
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
             api_server_version: upgrade::api_server_version(world),
+            address: flag_in(manifest(world, API_SERVER), "advertise-address").map(str::to_owned),
             has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
             candidates: kubeadm::other_components(world).filter(can_lead).collect(),
         };
@@ -242,6 +245,11 @@ impl Inner {
             let mut object = node_object(&node.name, ready, node.has_disk_pressure);
             if let Some(version) = &node.kubelet_version {
                 object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
+            }
+            if let Some(address) = &node.address {
+                object["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
+                object["status"]["addresses"] =
+                    json!([{ "type": "InternalIP", "address": address }]);
             }
             objects.push(self.workload.complete(object, self.api_servers.contains_key(host)));
         }

@@ -680,8 +680,8 @@ impl ServiceSimulator for Simulation {
         }
         let inner = self.inner();
         match query {
-            Query::Api { request } if request["api_server"] == "Keys" => {
-                Some(inner.keys(host, world))
+            Query::Api { request } if request["api_server"]["Keys"].is_array() => {
+                Some(inner.keys(host, world, &request["api_server"]["Keys"]))
             }
             Query::Api { request } if request["api_server"] == "Settings" => {
                 Some(Reply::Message(inner.settings(host).to_string().as_bytes().into()))
@@ -747,9 +747,12 @@ impl ServiceSimulator for Simulation {
                 return self.inner().change_node(&change);
             }
             if let Some(config_maps) = &mut self.inner().config_maps
-                && let external @ Json::Object(_) = &call["SetEtcd"]
+                && let Some(external) = call.get("SetEtcd")
             {
-                config_maps.cluster["etcd"]["external"] = external.clone();
+                config_maps.cluster["etcd"] = match external {
+                    Json::Null => serde_json::json!({ "local": { "dataDir": "/var/lib/etcd" } }),
+                    _ => serde_json::json!({ "external": external }),
+                };
             }
             return Ok(());
         }

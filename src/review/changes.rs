@@ -6,6 +6,7 @@ use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
+use quorate_providers::etcd::runner::stacked::is_stacked;
 use quorate_providers::etcd::{EtcdRelease, KnownMember};
 use quorate_providers::pki::shortened_lifetime;
 use serde::Serialize;
@@ -291,6 +292,10 @@ fn of_member(
     let mut changes = Vec::new();
     for step in ca_rotation::steps(old, new, objects) {
         changes.push((RotateCa, step));
+    }
+    if is_stacked(old) && !is_stacked(new) {
+        let text = "Convert etcd from kubeadm's static pod to a systemd unit";
+        changes.push((Reconfigure, text.to_owned()));
     }
     changes.extend(version_change(member));
     let has_turn_without_join = !joins(member) && !member.change.member_changes().is_empty();

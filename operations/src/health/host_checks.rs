@@ -151,7 +151,7 @@ pub(super) fn no_bootstrap_guard(observed: &Observation) -> Option<Problem> {
     let detail = format!("{name} could form a new, empty cluster if it starts without its data.");
     let help = help!(
         "Run `{}` to add the guard. A member in `keep_existing_config` has to be removed from that \
-         list first.",
+         list first, and a `stacked` one has to be converted.",
         Quorate::Apply
     );
     Some(Problem::new("No bootstrap guard", detail, help))

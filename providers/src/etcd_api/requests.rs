@@ -3,6 +3,7 @@
 //! IDs are converted to hex, to match `etcdctl` and etcd's logs.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use prost::Message;
@@ -14,6 +15,9 @@ use serde_json::json;
 
 use super::{Denial, Rejection, Rpc, etcdserverpb as pb};
 
+/// Each API server keeps a key below this one, named after its advertised address.
+/// (kubernetes, pkg/controlplane/reconcilers/lease.go)
+const API_SERVER_LEASES: &str = "/registry/masterleases";
 /// The timeout for hashing a database, which etcd recommends keeping below 8 GB.
 const HASH_TIMEOUT: Duration = Duration::from_secs(300);
 /// Completes a sentence about a member that knows of no leader.
@@ -55,6 +59,8 @@ pub enum Call {
     Health,
     /// A read of the ConfigMap that `kubeadm init` creates.
     KubeadmConfig,
+    /// The keys under which the API servers of Kubernetes announce their addresses.
+    ApiServers,
     /// The linearizable member list, which requires quorum.
     Members,
     /// The member's local copy of the member list, which may be stale.
@@ -218,6 +224,11 @@ impl Call {
                 key: b"/registry/configmaps/kube-system/kubeadm-config".into(),
                 ..Default::default()
             }),
+            Call::ApiServers => Rpc::Range(pb::RangeRequest {
+                key: format!("{API_SERVER_LEASES}/").into(),
+                range_end: format!("{API_SERVER_LEASES}0").into(),
+                ..Default::default()
+            }),
             Call::Members => Rpc::MemberList(pb::MemberListRequest { linearizable: true }),
             Call::LocalMembers => Rpc::MemberList(pb::MemberListRequest { linearizable: false }),
             Call::HashKv { revision } => {
@@ -263,6 +274,16 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
 /// The request failed.
 pub fn has_key(reply: Option<&Reply>) -> Result<bool, String> {
     read(reply).map(|range: pb::RangeResponse| range.count > 0)
+}
+
+/// Parses the response to [`Call::ApiServers`].
+///
+/// # Errors
+/// The request failed.
+pub fn api_servers(reply: Option<&Reply>) -> Result<Vec<IpAddr>, String> {
+    let range: pb::RangeResponse = read(reply)?;
+    let address = |key: &[u8]| str::from_utf8(key).ok()?.rsplit('/').next()?.parse().ok();
+    Ok(range.kvs.iter().filter_map(|entry| address(&entry.key)).collect())
 }
 
 /// Parses the response to [`Call::HashKv`] for this revision.

@@ -46,7 +46,7 @@ impl Container {
     }
 
     /// Reads one of the containers in the `spec` of a pod.
-    pub(super) fn of(spec: &Json, container: &Json) -> Container {
+    pub(crate) fn of(spec: &Json, container: &Json) -> Container {
         let words = items(&container["command"]).chain(items(&container["args"]));
         let mounts = items(&container["volumeMounts"]);
         Container {

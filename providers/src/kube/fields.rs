@@ -47,10 +47,13 @@ pub(crate) fn of_pod(manifest: &str) -> Fields {
         let word = text(word);
         match word.split_once('=') {
             Some((flag, value)) if flag.starts_with('-') => append(&mut fields, flag, value),
-            _ if word.starts_with('-') => append(&mut fields, &word, ""),
+            _ if word.starts_with('-') => append(&mut fields, &word, "true"),
             _ => append(&mut fields, "command", &word),
         }
     }
+    // People write these defaults, and kubeadm omits them.
+    fields.retain(|path, value| !(path.ends_with(".readOnly") && value == "false"));
+    fields.retain(|path, value| !(path.ends_with(".hostPath.type") && value.is_empty()));
     fields
 }
 
@@ -165,7 +168,7 @@ mod tests {
         };
         let original = pod("command: [a, --b=1]", "");
         for (container, spec, change) in [
-            ("command: [a, --b=1, --c]", "", r#"remove --c (now "")"#),
+            ("command: [a, --b=1, --c]", "", r#"remove --c (now "true")"#),
             ("command: [a, --b=1], args: [--b=2]", "", r#"set --b to "1" (now "1, 2")"#),
             ("command: [sh, --b=1]", "", r#"set command to "a" (now "sh")"#),
             ("command: [a]", "", r#"set --b to "1""#),

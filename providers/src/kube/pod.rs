@@ -80,6 +80,12 @@ pub fn is_stacked(manifest: &str) -> bool {
 /// The client URLs of a stacked member, for IPv4 and IPv6.
 pub const LOOPBACK_CLIENT_URLS: [&str; 2] = ["https://127.0.0.1:2379", "https://[::1]:2379"];
 
+/// Returns the one of the [`LOOPBACK_CLIENT_URLS`] that kubeadm uses on a node with this address.
+pub(crate) fn loopback_client_url(address: &str) -> &'static str {
+    let [ipv4, ipv6] = LOOPBACK_CLIENT_URLS;
+    if address.contains(':') { ipv6 } else { ipv4 }
+}
+
 /// Returns true if the kubelet treats both manifests as the same pod.
 pub(crate) fn same_pod(a: &str, b: &str) -> Result<bool, PodError> {
     Ok(ParsedPod::parse(a)? == ParsedPod::parse(b)?)

@@ -71,7 +71,7 @@ enum Call {
     Startup(Box<Stop>),
     InEffect(Expected),
     Access,
-    Keys,
+    Keys(Vec<String>),
     Encryption(KeysRequest),
     KeyUsage(BTreeSet<String>),
     SetEtcd(Option<ExternalEtcd>),
@@ -162,9 +162,10 @@ pub(super) fn access(host: &Host) -> Ask {
     steps::ask(host, Query::Api { request: request(Call::Access) })
 }
 
-/// Queries the keys of a host and the settings of its cluster. See [`NodeReply::of`].
-pub(super) fn keys(host: &Host) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Keys) })
+/// Queries the keys of a host, the files at the `captured` paths, and the settings of its cluster.
+/// See [`NodeReply::of`].
+pub(super) fn keys(host: &Host, captured: &[String]) -> Ask {
+    steps::ask(host, Query::Api { request: request(Call::Keys(captured.to_vec())) })
 }
 
 /// Queries the encryption keys of a host's API server.
@@ -226,13 +227,13 @@ impl ApiServerCall {
             _ => {}
         }
         let client = Client::of(caller).await?;
-        if matches!(self.api_server, Call::Keys) {
+        if let Call::Keys(captured) = &self.api_server {
             // A host without a usable API server may still have keys.
             let settings = match &client {
                 Ok(client) => client.settings().await,
                 Err(_) => None,
             };
-            return NodeReply::read(caller, settings).await;
+            return NodeReply::read(caller, captured, settings).await;
         }
         let client = match client {
             Ok(client) => client,

@@ -64,7 +64,8 @@ attributes! {
         /// container runtime.
         optional kubelet_configuration: Option<String> = None,
         /// The contents of files on each control plane node, by path. A component must mount each
-        /// with its `extraVolumes`, and restarts when the file changes.
+        /// with its `extraVolumes`, and restarts when the file changes. A file whose content is
+        /// null is the operator's, and is captured with the keys.
         optional control_plane_files: BTreeMap<String, String> [may_be_sensitive()] = [],
         /// The names of the keys that encrypt Secrets at rest. The first one encrypts, and all of
         /// them decrypt. `identity` stands for plaintext.
@@ -82,6 +83,8 @@ pub(super) struct Declared {
     kubelet: Map<String, Json>,
     /// The contents of the files, by path, without the encryption configuration.
     pub files: BTreeMap<String, DeclaredFile>,
+    /// The paths of the files that have no declared content.
+    pub captured_files: Vec<String>,
     /// `None` if there is no encryption, or if the operator owns its file.
     pub encryption: Option<Source>,
 }
@@ -122,6 +125,7 @@ impl Declared {
                 given.kubelet_configuration(),
             )?,
             files: DeclaredFile::all_in(files_of(object)),
+            captured_files: DeclaredFile::captured_in(files_of(object)),
             encryption: None,
         };
         declared.add_encryption(given.encryption_keys().unwrap_or_default());
@@ -227,7 +231,7 @@ impl Declared {
         if attrs::any_unknown(config, &[cluster_configuration]) {
             return Ok(());
         }
-        for path in declared.files.keys() {
+        for path in declared.files.keys().chain(&declared.captured_files) {
             if let Some(why) = declared.objection_to_file(path) {
                 let detail = format!("{path:?} cannot be one of the files: {why}.");
                 return Err(attrs::invalid(Names::<DeclaredAttrs>::control_plane_files, detail));
@@ -255,9 +259,6 @@ impl Declared {
         }
         if self.encryption_file().as_deref() == Some(path) {
             return Some("`encryption_keys` writes that file. Declare the keys in only one way");
-        }
-        if below(path, CERTIFICATES_DIR).is_some() {
-            return Some("that directory is for kubeadm's certificates");
         }
         if !Component::ALL.into_iter().any(|component| self.mounts(component, path)) {
             return Some(
@@ -312,7 +313,7 @@ impl Declared {
     /// This stands in for the generated manifest where there is no host, as in `validate`, and
     /// where no host may choose a path, as for the keys of a rebuild. A plan refuses settings for
     /// which the node's kubeadm would read the keys from elsewhere.
-    fn container(&self, component: Component) -> Container {
+    pub fn container(&self, component: Component) -> Container {
         let mut mounts = Vec::new();
         if component != Component::Scheduler {
             mounts.push(VolumeMount::new("k8s-certs", CERTIFICATES_DIR, CERTIFICATES_DIR));
@@ -514,7 +515,8 @@ mod tests {
             ("/etc/kubernetes/manifests/a.yaml", "as pods"),
             ("/etc/kubernetes/a/../manifests/a.yaml", "cannot be one of the files"),
             ("/etc/kubernetes/admin.conf", "kubeadm writes"),
-            ("/etc/kubernetes/pki/etcd/ca.crt", "kubeadm's certificates"),
+            ("/etc/kubernetes/pki/etcd/ca.crt", "kubeadm writes"),
+            ("/etc/kubernetes/pki/oidc-ca.crt", ""),
             ("/etc/kubernetes/keys.yaml", "plaintext"),
         ] {
             let refusal = Declared::check(&config(cluster, Some(path))).err();

@@ -40,6 +40,12 @@ impl DeclaredFile {
         found
     }
 
+    /// Returns the paths whose content is null.
+    pub fn captured_in(files: &Value) -> Vec<String> {
+        let entries = files.entries().into_iter().flatten();
+        entries.filter(|(_, content)| content.is_null()).map(|(path, _)| path.to_string()).collect()
+    }
+
     /// Returns true if only an apply can tell the paths or the contents of `files`. A secret that
     /// the state hides, or that an offline plan is not given, needs no apply.
     pub fn await_apply(files: &Value) -> bool {

@@ -338,7 +338,7 @@ impl Node {
         }
         let encryption_file = declared.managed_encryption_file().or(joining.encryption_file);
         let keys = PKI.map(str::to_owned).into_iter().chain(encryption_file);
-        Ok(keys.chain(declared.files.into_keys()).collect())
+        Ok(keys.chain(declared.files.into_keys()).chain(declared.captured_files).collect())
     }
 
     /// Returns a path of the node's own, because several nodes may join through one host at once.

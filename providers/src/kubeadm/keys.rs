@@ -54,7 +54,7 @@ pub(super) fn encryption_destination(captured: &str, declared: Option<String>) -
 /// The keys of a control plane. They cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Keys {
-    /// Those of the [`PKI`] files that exist, by path.
+    /// Those of the [`PKI`] files and of the captured `files` that exist, by path.
     pub pki: BTreeMap<String, String>,
     pub encryption: Option<Encryption>,
 }

@@ -1,5 +1,6 @@
 //! Resources that configure and run kubeadm.
 
+pub mod adoption;
 mod api_client;
 pub mod api_servers;
 mod backup;
@@ -40,7 +41,7 @@ pub mod upgrade_checks;
 pub use api_client::ApiServerCall;
 pub use cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use external_etcd::KubeadmExternalEtcd;
-pub(crate) use external_etcd::UsedEtcd;
+pub(crate) use external_etcd::{UsedEtcd, switch_to_external_etcd};
 pub use join::KubeadmJoin;
 pub use machines::RollingMachines;
 pub use node::sets_up_node;

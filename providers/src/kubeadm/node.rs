@@ -286,6 +286,8 @@ pub(super) fn is_kubeadm_file(path: &str) -> bool {
     }
     let Some(name) = path.strip_prefix("/etc/kubernetes/") else { return false };
     CONTROL_PLANE_FILES.contains(&name)
+        || name.starts_with("pki/etcd/")
+        || name.starts_with("pki/apiserver-etcd-client.")
         || name.starts_with("quorate-")
         || name.starts_with("kubeadm-")
 }

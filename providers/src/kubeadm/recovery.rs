@@ -49,8 +49,10 @@ pub struct ObservedControlPlane {
 impl ObservedControlPlane {
     /// Queries the nodes of `configured`. `object` is its entry in the state, or null.
     pub async fn read(look: &dyn Look, configured: &Value, object: Value) -> Self {
+        let captured = cluster::captured_files(configured);
         let nodes = real_nodes(configured).into_iter().map(async |(name, node)| {
-            let replies = look.ask(&node.host, vec![api_client::keys(&node.host).query]).await;
+            let query = api_client::keys(&node.host, &captured).query;
+            let replies = look.ask(&node.host, vec![query]).await;
             Some((name, NodeReply::of(replies.ok()?.first()?)?.observed()))
         });
         Self { object, nodes: join_all(nodes).await.into_iter().flatten().collect() }

@@ -55,9 +55,14 @@ record! {
 
 impl NodeReply {
     /// Reads a host's files. The settings come from its API server.
-    pub async fn read(caller: &Caller, settings: Option<Settings>) -> Result<Reply, WorldError> {
-        let mut files =
-            texts(caller, &[&PKI[..], &[MANIFEST, STOPPED, INIT_CONFIG]].concat()).await?;
+    pub async fn read(
+        caller: &Caller,
+        captured: &[String],
+        settings: Option<Settings>,
+    ) -> Result<Reply, WorldError> {
+        let mut paths = [&PKI[..], &[MANIFEST, STOPPED, INIT_CONFIG]].concat();
+        paths.extend(captured.iter().map(String::as_str));
+        let mut files = texts(caller, &paths).await?;
         let manifest = files.remove(MANIFEST).or(files.remove(STOPPED));
         let is_initializing = files.remove(INIT_CONFIG).is_some();
         let mut keys = Keys { pki: files, encryption: None };

@@ -38,7 +38,7 @@ pub(super) fn repair_warning(
 ///
 /// With `keep_existing_config`, the plan repairs nothing, so a broken member would look up to date
 /// without a warning.
-fn defect(
+pub(super) fn defect(
     runner: &dyn Runner,
     request: &PlanRequest<'_>,
     cluster: &ObservedCluster,

@@ -7,6 +7,7 @@
 
 mod before_start;
 mod bootstrap;
+mod conversion;
 mod decision_table;
 mod expired_ca;
 mod facts;
@@ -24,6 +25,7 @@ mod restart;
 mod restore;
 mod rollback;
 pub(super) mod settings;
+mod stacked;
 mod startup_limit;
 pub mod upgrade;
 
@@ -37,6 +39,7 @@ use quorate_engine::world::{Content, Host, Step, UnitVerb};
 use self::decision_table::Case;
 use self::membership::{ClusterAtTurn, FirstStart};
 use self::settings::{Settings, plain, wanted_files};
+use super::runner::stacked::is_stacked;
 use super::runner::{self, Runner, RunnerKind, StartupFile, systemd, test_pod};
 use super::spec::data_dir::{self, Data};
 use super::spec::flags::{ClusterState, EtcdMember, Peer};
@@ -57,15 +60,31 @@ pub(super) const AS_CONFIGURED: [&str; 4] = [
 ];
 
 /// Plans a new or existing member.
-///
-/// A member whose data is not mounted is refused before its case is selected, because it would seem
-/// to have lost its data and be rebuilt on the underlying file system.
 pub(super) fn plan(
     runner: &dyn Runner,
     schema: &Schema,
     request: &PlanRequest<'_>,
     cluster: &ObservedCluster,
 ) -> Result<Planned, Refusal> {
+    if is_stacked(request.proposed) {
+        if let Some(kept) = stacked::keep(request, cluster)? {
+            return Ok(kept);
+        }
+        let config = &stacked::as_pod(request.config, request);
+        let proposed = &stacked::as_pod(request.proposed, request);
+        return plan_changes(
+            runner,
+            schema,
+            &PlanRequest { config, proposed, ..*request },
+            cluster,
+        );
+    }
+    if let Some(stacked) = conversion::of(request)? {
+        let request = &PlanRequest { prior: Some(&stacked), ..*request };
+        let mut planned = plan_changes(runner, schema, request, cluster)?;
+        conversion::complete(request, cluster, &stacked, &attrs::host(&stacked)?, &mut planned);
+        return Ok(planned);
+    }
     // An adopted member keeps its files until it is removed from `keep_existing_config`.
     if let Some(kept) = keep_existing::keep(request, &AS_CONFIGURED) {
         let mut objection = None;
@@ -80,6 +99,19 @@ pub(super) fn plan(
         warnings.extend(keep_existing_config::deferred_settings(runner, request));
         return Ok(Planned { warnings, objection, ..kept });
     }
+    plan_changes(runner, schema, request, cluster)
+}
+
+/// Plans a member that gets the configured files.
+///
+/// A member whose data is not mounted is refused before its case is selected, because it would seem
+/// to have lost its data and be rebuilt on the underlying file system.
+fn plan_changes(
+    runner: &dyn Runner,
+    schema: &Schema,
+    request: &PlanRequest<'_>,
+    cluster: &ObservedCluster,
+) -> Result<Planned, Refusal> {
     let host = attrs::host(request.proposed)?;
     bootstrap::check_mounted(request, &host)?;
     let planned = if attrs::any_unknown(request.config, &runner.inputs()) {
@@ -478,8 +510,16 @@ impl<'r> MemberPlan<'r> {
         Ok(Planned { steps, replace: Some(why.to_owned()), ..planned })
     }
 
+    /// Stops the member and removes its files.
+    fn stop(&self, prior: &Prior<'_>) -> Result<Vec<Step>, Refusal> {
+        if self.converts(prior) {
+            return self.stop_stacked_pod(prior);
+        }
+        self.runner.stop(prior.object, self.host)
+    }
+
     fn set_aside(&self, prior: &Prior<'_>) -> Vec<Step> {
-        let log = runner::wal_dir(self.runner, prior.object);
+        let log = runner::wal_dir(runner::of(prior.object), prior.object);
         data_dir::set_aside(self.host, &prior.data_dir, log, data_dir::PREVIOUS)
     }
 
@@ -494,7 +534,7 @@ impl<'r> MemberPlan<'r> {
         {
             steps.extend(at_turn.wait_for_quorum_without(&lost.name));
         }
-        steps.extend(self.runner.stop(prior.object, self.host)?);
+        steps.extend(self.stop(prior)?);
         steps.extend(self.set_aside(prior));
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
@@ -540,7 +580,7 @@ impl<'r> MemberPlan<'r> {
         let mut steps = Vec::new();
         // The cluster may have formed since the plan, and then the member must not be stopped.
         steps.extend(self.only_without_quorum(prior));
-        steps.extend(self.runner.stop(prior.object, self.host)?);
+        steps.extend(self.stop(prior)?);
         // Stopping the member has removed its files.
         let request = PlanRequest { found: None, ..*self.request };
         let planned =
@@ -682,7 +722,11 @@ impl<'r> MemberPlan<'r> {
     fn run(&self, prior: &Prior<'_>) -> Result<Planned, Refusal> {
         self.runner.may_write(self.wanted, self.host)?;
         let Planned { after, steps: write, .. } = self.write(prior)?;
-        let hand_over = self.hand_over(prior)?;
+        let mut hand_over = Vec::new();
+        if self.converts(prior) {
+            hand_over.extend(self.stop_stacked_pod(prior)?);
+        }
+        hand_over.extend(self.hand_over(prior)?);
         let start = self.runner.start(&after, self.host)?;
         // The kubelet starts a member as soon as its manifest exists, so hand over first. With
         // systemd, write first, so that a write error surfaces before the member is stopped.

@@ -183,8 +183,10 @@ impl MemberPlan<'_> {
         prior: &Prior<'_>,
         listed: &Member,
     ) -> Result<Option<Vec<Step>>, Refusal> {
-        // The previous files of a member that is not up are not known to work.
-        if !listed.has_leader {
+        // The previous files of a member that is not up are not known to work. But those of a pod
+        // did until its interrupted conversion stopped it.
+        let resumes_conversion = self.converts(prior) && self.request.in_flight;
+        if !listed.has_leader && !resumes_conversion {
             return Ok(None);
         }
         // The old CA bundle may no longer include the issuer of the peers' certificates.
@@ -194,6 +196,9 @@ impl MemberPlan<'_> {
         // The member list has the new peer URL by then.
         if *listed.peer_url != *self.member.peer_url() {
             return Ok(None);
+        }
+        if self.converts(prior) {
+            return self.rollback_to_pod(prior);
         }
         let mut steps = Vec::new();
         match self.minor_change(prior) {
@@ -303,7 +308,7 @@ impl MemberPlan<'_> {
     }
 }
 
-fn write_text(file: &StartupFile, text: String, expect: Expect) -> Op {
+pub(super) fn write_text(file: &StartupFile, text: String, expect: Expect) -> Op {
     let content = Content::Plain(text.into_bytes().into());
     let wanted = WantedFile::new(&file.path, file.mode, content);
     files::write(&WantedFile { owner: file.owner.clone(), ..wanted }, expect)

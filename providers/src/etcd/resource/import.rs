@@ -6,6 +6,7 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
 use crate::etcd::runner::Flags;
+use crate::etcd::runner::stacked::is_stacked;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
@@ -51,20 +52,21 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
             .and_then(|file| file.strip_suffix("/etcd/ca.crt"))
             .map(|dir| Inputs::certificates_dir(dir.to_owned())),
     ];
-    let certificates =
-        certificates.into_iter().flatten().filter(|(name, _)| seen.attr(name).is_some());
-    let seen = &first(&peer_url).map_or(seen.clone(), |url| with_peer_host(seen, host_of(url)));
-    let found = [
+    // The paths of a stacked member are those of its future unit.
+    let is_recorded = |name: &str| seen.attr(name).is_some() && !is_stacked(seen);
+    let certificates = certificates.into_iter().flatten().filter(|(name, _)| is_recorded(name));
+    let found = &first(&peer_url).map_or(seen.clone(), |url| with_peer_host(seen, host_of(url)));
+    let described = [
         text("name").map(Inputs::name),
         text("data-dir").map(Inputs::data_dir),
         other_port(&client_url, configured.client).map(Inputs::client_port),
         other_port(&peer_url, configured.peer).map(Inputs::peer_port),
         // The cluster-wide checks need the URLs before this object is planned.
-        client_url.or_else(|| probe::client_url(seen)).map(Lifecycle::client_url),
+        client_url.or_else(|| probe::client_url(found)).map(Lifecycle::client_url),
         peer_url.map(Lifecycle::peer_url),
         Some(Lifecycle::health_url(flag("listen-metrics-urls").and_then(member::health_url_from))),
     ];
-    Ok(attrs::with(seen, found.into_iter().flatten().chain(certificates)))
+    Ok(attrs::with(found, described.into_iter().flatten().chain(certificates)))
 }
 
 /// Records the host in a member's peer URL, if the configuration has another one.

@@ -18,6 +18,8 @@ use crate::attrs::typed::Names;
 use crate::builtin_block::BuiltinBlock;
 use crate::etcd::plan::inputs::Reader;
 use crate::etcd::plan::{self, membership, preflight};
+use crate::etcd::runner::stacked::is_stacked;
+use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::{self, Runner};
 use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
@@ -26,6 +28,7 @@ use crate::etcd::topology::{exchange, expected, probe, routes};
 use crate::etcd::{activity, files_only, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
+use crate::kubeadm::restart;
 use crate::kubelet::failure_log;
 use crate::{attrs, import_id, lint};
 
@@ -40,6 +43,13 @@ impl<R: Runner + Default> Default for MemberType<R> {
     fn default() -> Self {
         let runner = R::default();
         MemberType { schema: runner.schema(), runner }
+    }
+}
+
+impl<R: Runner> MemberType<R> {
+    /// Returns what runs one of this type's objects.
+    fn runner_of(&self, object: &Value) -> &dyn Runner {
+        if is_stacked(object) { &Kubelet } else { &self.runner }
     }
 }
 
@@ -161,7 +171,7 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
-        let parts = self.runner.startup_files(config)?;
+        let parts = self.runner_of(config).startup_files(config)?;
         // The import ID is either the member's name or the path of its file.
         if Inputs::of(config).name().as_deref() != Some(id)
             && let Some(file) = parts.iter().find(|part| part.path == id).or(parts.first())
@@ -173,11 +183,12 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn complete_import(&self, seen: Value) -> Result<Value, Refusal> {
-        let parts = self.runner.startup_files(&seen)?;
+        let runner = self.runner_of(&seen);
+        let parts = runner.startup_files(&seen)?;
         let text = |part: &runner::StartupFile| attrs::text(&seen, part.attr).map(str::to_owned);
         // A unit may pass all flags on its command line, without a settings file.
         let flags = match parts.first().and_then(text) {
-            Some(text) => self.runner.flags(&seen, &text)?,
+            Some(text) => runner.flags(&seen, &text)?,
             None if parts.iter().any(|part| text(part).is_some()) => runner::Flags::new(),
             None => return Err(import::unidentified()),
         };
@@ -185,13 +196,14 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let place = (attrs::host(attrs), member::data_dir(attrs), self.runner.startup_files(attrs));
+        let runner = self.runner_of(attrs);
+        let place = (attrs::host(attrs), member::data_dir(attrs), runner.startup_files(attrs));
         let (Ok(host), Ok(data_dir), Ok(parts)) = place else { return Vec::new() };
         let texts = parts.iter().map(|part| files::ask(&host, attrs, &part.path));
         let data = data_dir::asks(&host, &data_dir);
         let disks = preflight::storage(attrs, data_dir);
         let disks = disks.map(|path| Ask { host: host.clone(), query: Query::Disk { path } });
-        let runner_asks = self.runner.look(attrs, &host);
+        let runner_asks = runner.look(attrs, &host);
         texts.chain(data).chain(runner_asks).chain(disks).collect()
     }
 
@@ -208,7 +220,8 @@ impl<R: Runner> Resource for MemberType<R> {
         let [replies @ .., _data_disk, _wal_disk] = replies else {
             return Seen::Present(attrs.clone());
         };
-        let Ok(parts) = self.runner.startup_files(attrs) else { return Seen::Absent };
+        let runner = self.runner_of(attrs);
+        let Ok(parts) = runner.startup_files(attrs) else { return Seen::Absent };
         let (texts, rest) = replies.split_at(parts.len().min(replies.len()));
         let answers = parts.iter().zip(texts).map(|(part, reply)| (&*part.path, Some(reply)));
         let mut found = files::seen_files(attrs, answers);
@@ -224,26 +237,27 @@ impl<R: Runner> Resource for MemberType<R> {
             let mut text = files::seen_text(attrs, part.attr, Some(reply));
             let known = attrs::text(attrs, part.attr).zip(text.as_str());
             // A textual difference that the runner would ignore does not count as drift.
-            if known.is_some_and(|(known, seen)| self.runner.is_same(known, seen)) {
+            if known.is_some_and(|(known, seen)| runner.is_same(known, seen)) {
                 text = attrs.attr(part.attr).cloned().unwrap_or(Value::NULL);
                 found = files::with_known_content(attrs, found, &part.path);
             }
             seen = attrs::with(&seen, [(part.attr, text)]);
         }
         let seen = attrs::with(&seen, [(FILES, found), Lifecycle::data(data)]);
-        let seen = attrs::with(&seen, self.runner.seen(&seen, rest));
-        Seen::Present(attrs::with(&seen, data_elsewhere(&self.runner, &seen)))
+        let seen = attrs::with(&seen, runner.seen(&seen, rest));
+        Seen::Present(attrs::with(&seen, data_elsewhere(runner, &seen)))
     }
 
     fn expected(&self, stored: Value) -> Value {
-        attrs::with(&stored, self.runner.expected())
+        attrs::with(&stored, self.runner_of(&stored).expected())
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         if files::is_on_directory_host(request.proposed) {
             return files_only::plan(&self.runner, &self.schema, request);
         }
-        plan::plan(&self.runner, &self.schema, request, request.cluster_of_member()?)
+        let runner = self.runner_of(request.proposed);
+        plan::plan(runner, &self.schema, request, request.cluster_of_member()?)
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -258,7 +272,7 @@ impl<R: Runner> Resource for MemberType<R> {
             return Vec::new();
         }
         // The planner refuses to remove a member that has no removal steps.
-        removal(&self.runner, request).unwrap_or_default()
+        removal(self.runner_of(request.prior), request).unwrap_or_default()
     }
 
     fn membership(&self) -> Option<&dyn Membership> {
@@ -270,6 +284,10 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        // A conversion restarts an API server.
+        if restart::is_wait(step) {
+            return restart::awaited(step, replies);
+        }
         wait::awaited(step, replies)
     }
 
@@ -331,7 +349,7 @@ impl<R: Runner> Membership for MemberType<R> {
     }
 
     fn retire(&self, attrs: &Value) -> Vec<Step> {
-        retirement(&self.runner, attrs).unwrap_or_default()
+        retirement(self.runner_of(attrs), attrs).unwrap_or_default()
     }
 
     fn check_leave(&self, request: &DestroyRequest<'_>) -> Result<(), Diagnostic> {
@@ -351,7 +369,7 @@ impl<R: Runner> Membership for MemberType<R> {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(host) = attrs::host(attrs) else { return Vec::new() };
-        exchange::asks(&host, |ask| probe_member(&self.runner, None, attrs, ask))
+        exchange::asks(&host, |ask| probe_member(self.runner_of(attrs), None, attrs, ask))
     }
 
     fn probe_result(
@@ -360,7 +378,7 @@ impl<R: Runner> Membership for MemberType<R> {
         attrs: &Value,
         replies: &[Reply],
     ) -> (ProbeResult, Vec<Diagnostic>) {
-        exchange::answer(replies, |ask| probe_member(&self.runner, Some(addr), attrs, ask))
+        exchange::answer(replies, |ask| probe_member(self.runner_of(attrs), Some(addr), attrs, ask))
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, WantContent};
 use quorate_transport::path::parent;
 
+use super::stacked::is_stacked;
 use crate::attrs;
 use crate::attrs::typed::attributes;
 use crate::etcd::spec::member;
@@ -65,7 +66,7 @@ ExecStartPre=/usr/bin/test -d \"{data_arg}\" -a -d \"{wal_arg}\"
 }
 
 fn path(object: &Value) -> Option<String> {
-    if files::is_on_directory_host(object) {
+    if files::is_on_directory_host(object) || is_stacked(object) {
         return None;
     }
     let unit = attrs::text(object, "unit_name")?;

@@ -4,6 +4,7 @@ pub(super) mod bootstrap_guard;
 mod dispatch;
 mod interface;
 pub mod sandbox;
+pub mod stacked;
 pub(super) mod static_pod;
 pub mod systemd;
 pub mod temporary;

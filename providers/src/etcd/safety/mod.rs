@@ -22,6 +22,7 @@ mod refusals;
 mod revocation;
 mod rotation;
 mod safeguards;
+mod stacked;
 mod test_pods;
 #[cfg(test)]
 mod tests;
@@ -69,6 +70,7 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
             None => findings.extend(warnings::all(model)),
         }
     }
+    findings.extend(models.iter().filter_map(stacked::check));
     findings.extend(kubernetes_upgrade::check(plan, &models));
     findings.extend(untried_settings::check(plan));
     findings.extend(host_files::check(plan));

@@ -14,6 +14,7 @@ use crate::attrs;
 use crate::etcd::plan::membership::{compare_data, endpoints_from, release_of};
 use crate::etcd::plan::upgrade;
 use crate::etcd::resource::cluster;
+use crate::etcd::runner::stacked::is_stacked;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
@@ -58,6 +59,7 @@ struct PlannedMember<'p> {
 struct RiskySettings {
     release: Option<EtcdRelease>,
     user: String,
+    is_stacked: bool,
     directories: Vec<String>,
 }
 
@@ -83,6 +85,7 @@ impl PlannedMember<'_> {
         RiskySettings {
             release: release.or(release_of(self.observed)),
             user: systemd::running_user(object),
+            is_stacked: is_stacked(object),
             directories: member::storage_dirs(object),
         }
     }

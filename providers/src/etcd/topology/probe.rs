@@ -14,6 +14,7 @@ use crate::advice::{Advice, rebuild_command};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::etcd::runner;
+use crate::etcd::runner::stacked::is_stacked;
 use crate::etcd::runner::systemd::Certificates;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::url;
@@ -227,7 +228,8 @@ pub fn credentials(object: &Value) -> Credentials {
         (Some(cert_file), Some(key_file)) if prefers_peer_cert => (Some(cert_file), Some(key_file)),
         _ => (certificates.cert_file(), certificates.key_file()),
     };
-    if let Some(ca_file) = certificates.ca_file()
+    if !is_stacked(object)
+        && let Some(ca_file) = certificates.ca_file()
         && let Some(cert_file) = cert_file
         && let Some(key_file) = key_file
     {

@@ -44,6 +44,11 @@ impl ExternalEtcd {
             key_file: "/etc/kubernetes/pki/apiserver-etcd-client.key".to_owned(),
         }
     }
+
+    /// Returns the whole `etcd` section.
+    pub(crate) fn section(&self) -> Value {
+        json!({ "external": self })
+    }
 }
 
 /// What kubeadm keeps in the ConfigMaps `kubeadm-config` and `kubelet-config`.
@@ -128,9 +133,9 @@ impl Settings {
         }
     }
 
-    fn with_etcd(&self, etcd: &ExternalEtcd) -> Value {
+    fn with_etcd(&self, etcd: &Value) -> Value {
         let mut cluster = self.cluster.clone();
-        cluster.insert("etcd".into(), json!({ "external": etcd }));
+        cluster.insert("etcd".into(), etcd.clone());
         cluster.into()
     }
 
@@ -161,6 +166,11 @@ impl Settings {
 
     /// Renders the configuration of `kubeadm init` and of its phases.
     pub fn init_config(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd) -> String {
+        self.config_with_etcd(node, &etcd.section())
+    }
+
+    /// Like [`Settings::init_config`], with any `etcd` section.
+    pub fn config_with_etcd(&self, node: &NodeSettings<'_>, etcd: &Value) -> String {
         self.with_tokens(node, etcd, Value::Null)
     }
 
@@ -171,10 +181,11 @@ impl Settings {
         etcd: &ExternalEtcd,
         token: &str,
     ) -> Zeroizing<String> {
-        self.with_tokens(node, etcd, json!([{ "token": token, "ttl": TOKEN_TTL }])).into()
+        let tokens = json!([{ "token": token, "ttl": TOKEN_TTL }]);
+        self.with_tokens(node, &etcd.section(), tokens).into()
     }
 
-    fn with_tokens(&self, node: &NodeSettings<'_>, etcd: &ExternalEtcd, tokens: Value) -> String {
+    fn with_tokens(&self, node: &NodeSettings<'_>, etcd: &Value, tokens: Value) -> String {
         let init = json!({
             "apiVersion": self.api_version(),
             "kind": "InitConfiguration",

@@ -80,6 +80,8 @@ attributes! {
         computed joining: Option<Joining> [volatile()],
         /// The configured nodes, which a refresh queries in place of the stored ones.
         computed queried: Option<BTreeMap<String, ControlPlane>> [volatile()],
+        /// The configured files without a content, which a refresh reads from them.
+        computed queried_files: Option<Vec<String>> [volatile()],
         /// What those nodes have.
         computed observed: Option<BTreeMap<String, ObservedNode>> [volatile()],
     }
@@ -139,14 +141,16 @@ impl Resource for KubeadmCluster {
     /// A node that was replaced is usually unreachable, and its successor may not be empty.
     fn to_refresh(&self, stored: Value, config: &Value) -> Value {
         let nodes = ControlPlaneAttrs::queried(ControlPlaneAttrs::of(config).nodes());
-        attrs::with(
-            &stored,
-            [nodes, EncryptionAttrs::queried_keys(encryption::request(&stored, config))],
-        )
+        let files =
+            ControlPlaneAttrs::queried_files((!config.is_null()).then(|| captured_files(config)));
+        let keys = EncryptionAttrs::queried_keys(encryption::request(&stored, config));
+        attrs::with(&stored, [nodes, files, keys])
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let keys = real_nodes(attrs).into_values().map(|node| api_client::keys(&node.host));
+        let files = ControlPlaneAttrs::of(attrs).queried_files();
+        let files = files.unwrap_or_else(|| captured_files(attrs));
+        let keys = real_nodes(attrs).into_values().map(|node| api_client::keys(&node.host, &files));
         keys.chain(encryption::look(attrs)).collect()
     }
 
@@ -155,7 +159,11 @@ impl Resource for KubeadmCluster {
         let observed = observe(real_nodes(attrs).into_keys(), of_keys);
         Seen::Present(attrs::with(
             &encryption::seen(attrs, of_encryption),
-            [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
+            [
+                ControlPlaneAttrs::observed(observed),
+                ControlPlaneAttrs::queried(None),
+                ControlPlaneAttrs::queried_files(None),
+            ],
         ))
     }
 
@@ -178,7 +186,11 @@ impl Resource for KubeadmCluster {
         let stored = encryption::expected(&stored, api_servers.map(|(name, _)| name.clone()));
         attrs::with(
             &stored,
-            [ControlPlaneAttrs::observed(observed), ControlPlaneAttrs::queried(None)],
+            [
+                ControlPlaneAttrs::observed(observed),
+                ControlPlaneAttrs::queried(None),
+                ControlPlaneAttrs::queried_files(None),
+            ],
         )
     }
 
@@ -328,6 +340,11 @@ impl Resource for KubeadmCluster {
 /// Returns true if Quorate runs kubeadm for this control plane.
 pub fn is_managed(object: &Value) -> bool {
     DeclaredAttrs::of(object).control_plane_endpoint().is_some()
+}
+
+/// Returns the paths of the files that an object captures besides the keys.
+pub(super) fn captured_files(object: &Value) -> Vec<String> {
+    Declared::of(object).map(|declared| declared.captured_files).unwrap_or_default()
 }
 
 /// Returns the `kubernetes_version` of an object, without a `v`.

@@ -24,6 +24,7 @@ use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::version::KubernetesVersion;
+use crate::kubeadm::adoption::SECOND_NODE;
 use crate::kubeadm::declared::{Declared, DeclaredAttrs, Inherited, release_of};
 use crate::kubeadm::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::node::{self, INIT_CONFIG, Options};
@@ -95,6 +96,8 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         planned.steps.extend(case.delete_removed_nodes(&via));
     }
     if case.runs_kubeadm() {
+        case.check_captured_files()?;
+        planned.warnings.extend(case.endpoint_warning());
         // A control plane that is lost still counts, because its data and its workers remain.
         let exists = case.captured.is_some() || case.api_servers().next().is_some();
         if exists {
@@ -225,6 +228,48 @@ impl Case<'_> {
         paths.map(|path| format!("captured setting: {}", describe(path))).collect()
     }
 
+    fn has_captured(&self, path: &str) -> bool {
+        self.captured.as_ref().is_some_and(|captured| captured.files.contains_key(path))
+    }
+
+    /// Refuses a file without a declared content that an API server's node lacks. Nothing could be
+    /// captured, so a new node would not get it.
+    fn check_captured_files(&self) -> Result<(), Refusal> {
+        let recorded = super::captured_files(self.prior);
+        let mut paths = super::captured_files(self.request.proposed);
+        // A file that is lost later blocks only the capture. An offline plan has read none.
+        paths.retain(|path| !recorded.contains(path));
+        let mut read =
+            self.nodes.iter().filter(|(_, node)| node.has_api_server() && node.fields.is_some());
+        let lacking = read.find_map(|(name, node)| {
+            Some((name, paths.iter().find(|path| !node.summary.files.contains_key(*path))?))
+        });
+        let Some((name, path)) = lacking else { return Ok(()) };
+        let detail = format!(
+            "The content of {path} is null, so it is captured from the nodes, but {name} has no such \
+             file. Nothing was changed."
+        );
+        let help = "Put the same file on all control plane nodes, or declare its content.";
+        let error = Diagnostic::error("File cannot be captured", detail).help(help);
+        Err(Refusal::of(Names::<DeclaredAttrs>::control_plane_files, error))
+    }
+
+    /// Warns in the plan that adds a node to a cluster whose endpoint is the address of its only one.
+    fn endpoint_warning(&self) -> Option<Diagnostic> {
+        let recorded = ControlPlaneAttrs::of(self.prior).nodes()?;
+        let [(name, only)] = recorded.iter().collect::<Vec<_>>()[..] else { return None };
+        let endpoint = DeclaredAttrs::of(self.request.proposed).control_plane_endpoint()?;
+        let adds_node = self.wanted.nodes.values().any(|node| node.address != only.address);
+        if !adds_node || !only.serves(&format!("https://{endpoint}")) {
+            return None;
+        }
+        let detail = format!(
+            "The endpoint {endpoint} is the address of {name}. Without that node, no kubelet and no \
+             client reaches Kubernetes."
+        );
+        Some(Diagnostic::warning("Endpoint depends on one node", detail).help(SECOND_NODE))
+    }
+
     /// Returns the settings in the ConfigMaps, if any API server has returned them.
     fn config_map_fields(&self) -> Option<&Fields> {
         self.api_servers().find_map(|(_, node)| node.fields.as_ref())
@@ -257,6 +302,8 @@ impl Case<'_> {
             skipped.extend(KEPT_IN_ETCD);
             // kubeadm generates only the keys that it does not find.
             written.extend(PKI);
+            let captured = declared.captured_files.iter().map(String::as_str);
+            written.extend(captured.filter(|path| self.has_captured(path)));
         }
         skipped.dedup();
         let encryption_file = match declared.encryption {
@@ -410,7 +457,8 @@ impl Case<'_> {
     /// Adds the step whose replies are sealed in the state.
     fn capture(&self, hosts: &[&Host], planned: &mut Planned) {
         if let Some(first) = hosts.first() {
-            let asks = hosts.iter().map(|host| api_client::keys(host)).collect();
+            let files = super::captured_files(self.request.proposed);
+            let asks = hosts.iter().map(|host| api_client::keys(host, &files)).collect();
             let what = "the nodes return the same keys and settings";
             planned.steps.push(steps::wait(first, what, asks, CAPTURE_TIMEOUT));
         }

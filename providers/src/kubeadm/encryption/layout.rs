@@ -7,6 +7,7 @@ use quorate_engine::digest::sha256_hex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::source::problem_of_names;
 use crate::attrs::typed::stored_as_json;
 use crate::kube::encryption::{items, with_one_key};
 
@@ -179,6 +180,24 @@ impl Layout {
     /// Returns the names of the keys that have a secret, as `PROVIDER:NAME`.
     pub(in crate::kubeadm) fn names(&self) -> BTreeSet<String> {
         self.keys().filter(|key| key.has_secret()).map(|key| key.name.clone()).collect()
+    }
+
+    pub(in crate::kubeadm) fn has_kms(&self) -> bool {
+        self.keys().any(|key| !key.is_identity() && !key.has_secret())
+    }
+
+    /// Returns the `encryption_keys` that stand for exactly this layout, if there are any. They
+    /// cover only Secrets, and always let `identity` read.
+    pub(in crate::kubeadm) fn as_names(&self) -> Option<Vec<String>> {
+        let [Entry { resources, keys }] = &self.0[..] else { return None };
+        if *resources != [SECRETS] || !keys.iter().any(Key::is_identity) {
+            return None;
+        }
+        let mut names: Vec<String> = keys.iter().map(|key| key.short_name().to_owned()).collect();
+        if names.len() > 1 {
+            names.pop_if(|last| last == IDENTITY);
+        }
+        problem_of_names(&names).is_none().then_some(names)
     }
 
     /// Puts a `generated` key in the place that its name has held.

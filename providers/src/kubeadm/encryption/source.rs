@@ -51,7 +51,7 @@ impl Source {
     }
 }
 
-fn problem_of_names(names: &[String]) -> Option<String> {
+pub(super) fn problem_of_names(names: &[String]) -> Option<String> {
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
     for (index, name) in names.iter().enumerate() {
         if name.is_empty() || !name.chars().all(is_allowed) {

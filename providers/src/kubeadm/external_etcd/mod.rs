@@ -37,7 +37,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes, record};
 use crate::host::{files, steps};
 use crate::kube::kubeadm_config::ExternalEtcd;
-use crate::kube::pod::{LOOPBACK_CLIENT_URLS, flag_in};
+use crate::kube::pod::{flag_in, loopback_client_url};
 use crate::rules::no_path;
 use crate::{attrs, import_id};
 
@@ -255,8 +255,10 @@ impl Resource for KubeadmExternalEtcd {
         let mark = case.restart_mark();
         let mut restarts = false;
         for &(name, node) in &api_servers {
-            if case.must_restart(name, node) {
-                let servers = case.wanted.servers(node);
+            let servers = case.wanted.servers(node);
+            if case.is_switched_by_its_member(name) {
+                etcd_servers.insert(name.clone(), servers);
+            } else if case.must_restart(name, node) {
                 planned.steps.extend(restart::steps(&node.host, &hosts, &servers, &mark));
                 etcd_servers.insert(name.clone(), servers);
                 restarts = true;
@@ -326,6 +328,7 @@ struct Case {
     missing: Vec<Host>,
     /// True if an earlier run left this change unfinished.
     is_resumed: bool,
+    is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.
     now: i64,
 }
@@ -345,6 +348,7 @@ impl Case {
             denied,
             missing: request.missing.to_vec(),
             is_resumed: request.in_flight,
+            is_part_of_restore: request.is_part_of_restore,
             now: request.now,
             wanted,
         })
@@ -358,6 +362,26 @@ impl Case {
         // An interrupted run may have left an API server restarting. It must be back first.
         nodes.sort_by_key(|(name, _)| !self.unready.contains(name));
         nodes
+    }
+
+    /// Returns true if the members are converted in place. They stay on the nodes, whereas a
+    /// migration from stacked etcd adds members or nodes.
+    fn is_conversion(&self) -> bool {
+        let Some(prior) = &self.prior else { return false };
+        prior.stacked
+            && !self.wanted.stacked
+            && prior.endpoints == self.wanted.endpoints
+            && prior.control_planes.keys().eq(self.wanted.control_planes.keys())
+    }
+
+    /// Returns true if a conversion has run [`switch_to_external_etcd`] on a node by the time of
+    /// this change.
+    fn is_switched_by_its_member(&self, name: &String) -> bool {
+        // A restore replaces the members, and converts none.
+        self.is_conversion()
+            && !self.is_part_of_restore
+            && !self.unready.contains(name)
+            && self.replaced_cas().is_none()
     }
 
     /// Returns true if the API server of a node may be running with outdated etcd settings.
@@ -451,6 +475,20 @@ impl Case {
         // The ConfigMap is stored in etcd, so a restore can roll it back.
         !is_same_list(recorded, &self.wanted.endpoints.join(","))
     }
+}
+
+/// Returns the steps that give the `endpoints` to the API server of `host`, which is one of the
+/// control plane `nodes`, and to kubeadm. `now` is the Unix time of the plan.
+pub(crate) fn switch_to_external_etcd(
+    host: &Host,
+    nodes: &[Host],
+    endpoints: Vec<String>,
+    now: i64,
+) -> Vec<Step> {
+    let nodes: Vec<&Host> = nodes.iter().collect();
+    let mut steps = restart::steps(host, &nodes, &endpoints.join(","), &format!("external{now}"));
+    steps.push(api_client::set_etcd(host, Some(ExternalEtcd::new(endpoints))));
+    steps
 }
 
 fn access_help() -> Help {
@@ -548,9 +586,7 @@ impl UsedEtcd {
         if !self.stacked {
             return self.endpoints.join(",");
         }
-        let [ipv4_loopback, ipv6_loopback] = LOOPBACK_CLIENT_URLS;
-        let is_ipv6 = node.address.as_ref().is_some_and(|address| address.contains(':'));
-        if is_ipv6 { ipv6_loopback.to_owned() } else { ipv4_loopback.to_owned() }
+        loopback_client_url(node.address.as_deref().unwrap_or_default()).to_owned()
     }
 
     fn update_kubeadm_config(&self, host: &Host) -> Step {
@@ -578,6 +614,10 @@ impl UsedEtcd {
 
     /// Warns about the point after which a rollback to stacked etcd is no longer possible.
     fn rollback_warning(&self, prior: &UsedEtcd) -> Option<Diagnostic> {
+        // Without the nodes' addresses, the endpoints do not show whether members run on them.
+        if self.control_planes.values().any(|node| node.address.is_none()) {
+            return None;
+        }
         let removes_last_stacked_member =
             prior.has_stacked_members() && !self.has_stacked_members();
         if removes_last_stacked_member {

@@ -51,7 +51,9 @@ impl Machines for RollingMachines {
             match kind(object) {
                 "systemd_service" => planner.restart_service(object),
                 "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
-                "kubeadm_node" | "kubeadm_external_etcd" => planner.reconfigure_nodes(object),
+                "etcd_service" | "kubeadm_node" | "kubeadm_external_etcd" => {
+                    planner.reconfigure_nodes(object)
+                }
                 "kubeadm_cluster" => {
                     planner.remove_control_plane_nodes(object);
                     planner.upgrade_nodes(object);
@@ -221,7 +223,9 @@ fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> Rollout {
 }
 
 fn static_pod_hosts(plan: &PlannedChanges<'_>) -> Vec<Host> {
-    let members = (plan.stored)(&["etcd_static_pod"]);
+    let mut members = (plan.stored)(&["etcd_service"]);
+    members.retain(|(_, member)| member.attr("stacked").and_then(Value::as_bool) == Some(true));
+    members.extend((plan.stored)(&["etcd_static_pod"]));
     members.iter().filter_map(|(_, member)| Host::of_object(member)).collect()
 }
 

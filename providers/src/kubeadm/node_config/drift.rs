@@ -67,6 +67,15 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
     }
 }
 
+/// Returns the names in the API server's certificate that a repair would remove.
+pub(super) fn undeclared_alt_names(request: &ReadingRequest, reading: &Reading) -> Vec<String> {
+    let Some(declared) = &request.settings else { return Vec::new() };
+    let Some(address) = &request.address else { return Vec::new() };
+    let Ok(comparison) = Comparison::of(request, reading, declared) else { return Vec::new() };
+    let wanted = comparison.alt_names(address, &declared.wanted, comparison.generated.wanted);
+    comparison.found_alt_names().difference(&wanted).cloned().collect()
+}
+
 /// Says why a node's kubeadm has generated nothing, and what to do. A query that fails says nothing
 /// about the installed version, so only a known version is blamed.
 pub(super) fn why_not_generated(reading: &Reading) -> String {
@@ -331,6 +340,10 @@ impl<'a> Comparison<'a> {
         paths.retain(|path| {
             !["etcd.external.endpoints", "etcd.external.httpEndpoints"].contains(path)
         });
+        // It also decides when a stacked etcd becomes external.
+        if self.reading.local_etcd().is_some() {
+            paths.retain(|path| !fields::is_in(path, "etcd"));
+        }
         let mut changes = describe(&paths, &found, &expected.wanted);
         let of_kubelet = self.in_kubelet(&fields::of(&config_maps.kubelet));
         changes.extend(of_kubelet.into_iter().map(|change| format!("{change} for the kubelets")));
@@ -355,9 +368,13 @@ impl<'a> Comparison<'a> {
         drift
     }
 
-    fn in_alt_names(&self, address: &str) -> Vec<String> {
+    fn found_alt_names(&self) -> BTreeSet<String> {
         let names = self.reading.alt_names.iter().filter_map(|name| name.split_once(':'));
-        let found: BTreeSet<String> = names.map(|(_, name)| canonical(name)).collect();
+        names.map(|(_, name)| canonical(name)).collect()
+    }
+
+    fn in_alt_names(&self, address: &str) -> Vec<String> {
+        let found = self.found_alt_names();
         if found.is_empty() {
             return vec!["issue the missing certificate".to_owned()];
         }
@@ -405,8 +422,12 @@ fn describe(paths: &[&str], found: &Fields, wanted: &Fields) -> Vec<String> {
 /// can be newer than the one that wrote its file.
 fn without_zero_values(fields: &Fields) -> Fields {
     let mut fields = fields.clone();
-    fields.retain(|_, value| !["", "0", "0s"].contains(&value.as_str()));
+    fields.retain(|_, value| !is_zero_value(value));
     fields
+}
+
+pub(in crate::kubeadm) fn is_zero_value(value: &str) -> bool {
+    ["", "0", "0s"].contains(&value)
 }
 
 fn canonical(name: &str) -> String {

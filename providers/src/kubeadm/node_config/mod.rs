@@ -13,6 +13,7 @@ pub(super) mod acceptance;
 mod drift;
 mod effect;
 mod encryption;
+pub(super) mod inspection;
 mod installation;
 mod other_pods;
 mod plan;
@@ -44,6 +45,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes, record};
 use crate::{attrs, import_id, rules};
 
+pub(super) use self::drift::is_zero_value;
 pub(super) use self::reading::{ANY_ADDRESS, ANY_SOCKET, ReadingRequest};
 pub(super) use self::steps::backup_of;
 pub(super) use self::waits::unless_crashing;
@@ -125,6 +127,8 @@ attributes! {
         optional other_api_servers: BTreeMap<String, String> = [],
         /// The client URLs of all etcd members. A worker needs none.
         optional endpoints: Vec<String> = [],
+        /// If true, the node runs a stacked member, which its API server uses instead.
+        optional stacked: Option<bool> = None,
         /// The Kubernetes version, whose binaries must be staged. A node that is behind is
         /// upgraded.
         optional kubernetes_version: Option<String> = None,
@@ -139,6 +143,8 @@ attributes! {
         computed drift: Option<BTreeMap<String, Vec<String>>>,
         /// What the node has that is not declared. Null until kubeadm has set it up.
         computed running: Option<Running> [bookkeeping()],
+        /// While the node is `stacked`, `etcd.local` of kubeadm's ConfigMap, as JSON.
+        computed local_etcd: Option<String> [bookkeeping()],
         /// What the refresh has found.
         computed condition: Option<Condition> [volatile()],
         /// The configured settings as JSON, which a refresh has kubeadm check.
@@ -218,7 +224,9 @@ impl Resource for KubeadmNode {
         let running = if condition.is_stopped { recorded } else { reading.running_since(recorded) };
         let seen =
             [NodeAttrs::drift(drift), NodeAttrs::running(running), NodeAttrs::condition(condition)];
-        Seen::Present(attrs::with(&unchanged, seen))
+        let is_stacked = NodeAttrs::of(attrs).stacked() == Some(true);
+        let local_etcd = reading.local_etcd().filter(|_| is_stacked).map(NodeAttrs::local_etcd);
+        Seen::Present(attrs::with(&unchanged, seen.into_iter().chain(local_etcd)))
     }
 
     fn expected(&self, stored: Value) -> Value {

@@ -51,7 +51,10 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     };
     // The refresh of a replaced object has read the old host.
     let running = if request.replaced.is_some() { None } else { seen.running() };
+    let local_etcd = if case.node.stacked == Some(true) { seen.local_etcd() } else { None };
+    case.node.local_etcd.clone_from(&local_etcd);
     let computed = [
+        NodeAttrs::local_etcd(local_etcd),
         NodeAttrs::drift(Drift::new()),
         NodeAttrs::running(running.clone()),
         NodeAttrs::condition(seen.condition()),
@@ -68,10 +71,13 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     if request.is_part_of_restore && running.is_some() {
         let Some(prior) = request.prior else { return Ok(planned) };
         // `kubeadm_external_etcd` gives the node the endpoints of the restored cluster.
-        let name = Names::<NodeAttrs>::endpoints;
-        let endpoints = request.proposed.attr(name).cloned();
-        planned.after =
-            attrs::with(&Declared::storable(prior), endpoints.map(|endpoints| (name, endpoints)));
+        let names = [
+            Names::<NodeAttrs>::endpoints,
+            Names::<NodeAttrs>::stacked,
+            Names::<NodeAttrs>::local_etcd,
+        ];
+        let of_etcd = names.map(|name| Some((name, planned.after.attr(name)?.clone())));
+        planned.after = attrs::with(&Declared::storable(prior), of_etcd.into_iter().flatten());
         return Ok(planned);
     }
     match &running {
@@ -296,7 +302,10 @@ impl Case<'_> {
             work.reconfigure_kubelet();
         }
         for path in fields::differing(&self.recorded.files, &self.wanted.files) {
-            self.add_file(work, path);
+            // It stays as it is, and becomes the operator's.
+            if !self.wanted.captured_files.iter().any(|captured| captured == path) {
+                self.add_file(work, path);
+            }
         }
         // A worker has nothing but its kubelet.
         if !self.is_control_plane() && *work != Work::default() {

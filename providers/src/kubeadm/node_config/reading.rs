@@ -313,6 +313,15 @@ impl Reading {
         Some(running)
     }
 
+    pub fn encryption_keys(&self) -> Option<&Layout> {
+        self.encryption_keys.as_ref()
+    }
+
+    /// Returns `etcd.local` in the ConfigMap as JSON, if it was read and has that section.
+    pub fn local_etcd(&self) -> Option<String> {
+        Some(self.config_maps.as_ref()?.cluster.get("etcd")?.get("local")?.to_string())
+    }
+
     /// Returns how far an upgrade has come.
     pub fn progress(&self) -> Progress {
         Progress {

@@ -15,6 +15,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
+use serde_json::{Value as Json, json};
 
 use super::encryption::KeyInstallation;
 use super::reading::{ReadingRequest, Versions};
@@ -23,6 +24,7 @@ use super::waits::{self, OnCrash};
 use super::{NodeAttrs, Running, installation};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube::pod::loopback_client_url;
 use crate::kubeadm::binaries::{self, Binary};
 use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
@@ -308,7 +310,7 @@ impl Procedure<'_> {
         // The members may have changed since an interrupted run made the backup. A renewal does not
         // follow the configuration, so its endpoints may be the older ones.
         if !self.is_renewal_only {
-            edit = format!("{edit}; {}", restart::set_etcd_servers(&self.node.endpoints.join(",")));
+            edit = format!("{edit}; {}", restart::set_etcd_servers(&self.etcd_servers().join(",")));
         }
         // A manifest that was missing has no backup.
         let mut restored = self.work.restarted.clone();
@@ -455,7 +457,19 @@ impl Procedure<'_> {
         self.write_config_at(declared, version).map(Some)
     }
 
+    /// Even a stacked member is named as an external one, so that `kubeadm certs renew all` leaves
+    /// etcd's certificates to Quorate. The manifests are the same.
     fn write_config_at(&self, declared: &Declared, version: &str) -> Result<Step, Refusal> {
+        let etcd = ExternalEtcd::new(self.etcd_servers());
+        self.write_config_with(declared, version, &etcd.section())
+    }
+
+    fn write_config_with(
+        &self,
+        declared: &Declared,
+        version: &str,
+        etcd: &Json,
+    ) -> Result<Step, Refusal> {
         let settings = declared.settings(&Inherited {
             version,
             encryption_file: self.running.encryption_file.as_deref(),
@@ -467,9 +481,28 @@ impl Procedure<'_> {
             cri_socket: self.node.cri_socket.as_deref(),
             ..NodeSettings::default()
         };
-        let config = settings.init_config(&node, &ExternalEtcd::new(self.node.endpoints.clone()));
-        let content = Content::Plain(config.as_bytes().into());
+        let content = Content::Plain(settings.config_with_etcd(&node, etcd).as_bytes().into());
         Ok(node::write(self.host(), &config_path(), content))
+    }
+
+    fn etcd_servers(&self) -> Vec<String> {
+        match (&self.node.address, self.node.stacked) {
+            (Some(address), Some(true)) => vec![loopback_client_url(address).to_owned()],
+            _ => self.node.endpoints.clone(),
+        }
+    }
+
+    /// Returns the step that puts `etcd.local` back into the configuration of a stacked node.
+    /// Without it in the ConfigMap, `kubeadm upgrade` would leave the members behind. Only the
+    /// upload gets this section, which comes from the cluster.
+    fn keep_local_etcd(&self, declared: &Declared) -> Result<Option<Step>, Refusal> {
+        let Some(version) = &self.running.version else { return Ok(None) };
+        if self.node.stacked != Some(true) {
+            return Ok(None);
+        }
+        let local = self.node.local_etcd.as_deref().and_then(|text| text.parse::<Json>().ok());
+        let etcd = json!({ "local": local.unwrap_or(json!({})) });
+        self.write_config_with(declared, version, &etcd).map(Some)
     }
 
     fn kubeadm(&self, words: &[&str]) -> Step {
@@ -482,7 +515,9 @@ impl Procedure<'_> {
     /// Uploads the `declared` settings, which [`Procedure::write_config`] must have written.
     fn upload(&self, declared: &Declared) -> Result<Vec<Step>, Refusal> {
         let phase = ["init", "phase", "upload-config", "all"];
-        let mut steps = vec![self.kubeadm(&phase)];
+        let mut steps = Vec::new();
+        steps.extend(self.keep_local_etcd(declared)?);
+        steps.push(self.kubeadm(&phase));
         // The node's own kubeadm runs in any case, because the upload also annotates its Node.
         if let Some(version) = &self.cluster_version {
             let kubeadm = Binary::Kubeadm.staged(version);

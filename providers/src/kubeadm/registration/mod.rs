@@ -105,7 +105,8 @@ fn no_flags(value: &Value) -> Option<String> {
     flags.find_map(|(name, value)| objection_to_flag(name, value.as_str().unwrap_or_default()))
 }
 
-fn objection_to_flag(name: &str, value: &str) -> Option<String> {
+/// Returns why a flag cannot be one of the `kubelet_flags`.
+pub(super) fn objection_to_flag(name: &str, value: &str) -> Option<String> {
     let is_in_name = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
     if name.is_empty() || name.starts_with('-') || !name.bytes().all(is_in_name) {
         return Some(format!("{name:?} is not the name of a flag, such as \"node-labels\""));

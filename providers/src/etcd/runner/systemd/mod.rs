@@ -27,6 +27,7 @@ use quorate_transport::path::parent;
 
 use super::bootstrap_guard::{self, Guard};
 use super::interface::{self, Binaries, Flags, Runner, RunnerKind, StartupFile};
+use super::stacked::{self, is_stacked};
 use super::unit_settings::{environment_line, no_directives, no_environment};
 use crate::attrs;
 use crate::attrs::typed::{Attribute as _, Names, attributes};
@@ -130,7 +131,8 @@ impl Runner for Systemd {
             .chain(Certificates::schema())
             .chain(LoadedPeerCas::schema())
             .chain(Running::schema())
-            .chain(Guard::schema());
+            .chain(Guard::schema())
+            .chain(stacked::schema());
         let doc = "An etcd member run by systemd.";
         interface::schema("etcd_service", 0, doc, &POD_ONLY, runner_attrs.collect())
     }
@@ -161,7 +163,7 @@ impl Runner for Systemd {
             Running::drop_ins(running.drop_ins()),
             guard,
         ];
-        Ok(attrs::with(proposed, as_observed))
+        Ok(attrs::with(proposed, as_observed.into_iter().chain(stacked::without_pod())))
     }
 
     /// Rejects overriding drop-ins: etcd exits if a setting is both a variable and a flag.
@@ -368,7 +370,26 @@ impl Runner for Systemd {
 
 /// Returns the unit that runs a member, or `None` if systemd does not run it.
 pub fn unit_of(object: &Value) -> Option<&str> {
-    attrs::text(object, Names::<Unit>::unit_name)
+    of_unit(object, Names::<Unit>::unit_name)
+}
+
+/// Returns an attribute of the unit that runs a member. A stacked member has no unit yet.
+fn of_unit<'o>(object: &'o Value, name: &str) -> Option<&'o str> {
+    if is_stacked(object) { None } else { attrs::text(object, name) }
+}
+
+/// Returns a member of which no unit is installed.
+pub(crate) fn without_unit(object: &Value) -> Value {
+    let computed = [
+        Running::settings(None),
+        Running::unit(None),
+        Running::state(None),
+        Running::is_inactive(None),
+        Running::needs_reload(None),
+        Running::drop_ins(None),
+        Guard::bootstrap_guard(None),
+    ];
+    attrs::with(object, computed)
 }
 
 /// Returns the user that runs a member. Static pods run as root.
@@ -378,7 +399,9 @@ pub fn running_user(object: &Value) -> String {
 
 /// Returns true if systemd runs the member.
 pub fn has_unit(object: &Value) -> bool {
-    object.attr(Names::<Unit>::unit_name).is_some() && Unit::of(object).unit_name().is_some()
+    let is_service =
+        object.attr(Names::<Unit>::unit_name).is_some() && Unit::of(object).unit_name().is_some();
+    is_service && !is_stacked(object)
 }
 
 /// Returns true if systemd has loaded an observed member's unit file. A change of user reloads the
@@ -399,7 +422,7 @@ pub(crate) fn is_binary_changed(prior: &Value, wanted: &Value) -> bool {
 
 /// Returns the path of the binary, or `None` for a static pod.
 pub fn binary(object: &Value) -> Option<String> {
-    attrs::text(object, Names::<Unit>::binary).map(str::to_owned)
+    of_unit(object, Names::<Unit>::binary).map(str::to_owned)
 }
 
 /// Returns the binary that the member's unit starts. It differs from [`binary`] after an
@@ -412,7 +435,7 @@ pub(crate) fn binary_in_unit(object: &Value) -> Option<String> {
 
 /// Returns the user that a member runs as, or `None` for a static pod.
 pub fn user_of(object: &Value) -> Option<String> {
-    attrs::text(object, Names::<Unit>::user).map(str::to_owned)
+    of_unit(object, Names::<Unit>::user).map(str::to_owned)
 }
 
 /// Returns where a version of a binary is kept while it is being replaced.

@@ -1,0 +1,258 @@
+//! The nodes of a running cluster, and what they have registered with.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Look, Query, Reply, join_all};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+
+use super::input;
+use crate::kube::taint::Taint;
+use crate::kubeadm::api_client::{self, Route};
+use crate::kubeadm::certificates::KUBELET_CERTIFICATE;
+use crate::kubeadm::declared::Declared;
+use crate::kubeadm::health::{elements, object_in};
+use crate::kubeadm::node::API_SERVER;
+use crate::kubeadm::node_config::ANY_SOCKET;
+use crate::kubeadm::node_config::inspection::Inspection;
+use crate::kubeadm::paging;
+use crate::kubeadm::registration::{Flags, change, objection_to_flag};
+use crate::tls::Certificate;
+
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
+/// Where kubeadm records an API server's address, on its pod.
+const ADDRESS_ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
+/// The label or annotation by which a controller marks the machines that it replaces at will.
+const OWNERS: [(&str, &str); 2] =
+    [("cluster.x-k8s.io/machine", "Cluster API"), ("karpenter.sh/nodepool", "Karpenter")];
+/// The taints that controllers add and remove begin with these.
+const TRANSIENT_TAINTS: [&str; 2] = ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
+const SOCKET_FLAG: &str = "container-runtime-endpoint";
+
+/// A node of a running cluster.
+#[derive(Debug)]
+pub struct AdoptedNode {
+    /// The name of its Node object.
+    pub name: String,
+    /// The IP address of its API server, or that of a worker.
+    pub address: String,
+    /// Its host.
+    pub host: Host,
+    registration: Registration,
+    /// The socket in the kubelet's flags, unless it is containerd's.
+    cri_socket: Option<String>,
+}
+
+/// An entry of `node_registration`. It has only what differs from the default.
+#[derive(Debug, Default, PartialEq, Serialize)]
+struct Registration {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    taints: Option<Vec<String>>,
+    #[serde(skip_serializing_if = "Flags::is_empty")]
+    kubelet_flags: Flags,
+}
+
+/// A Node object.
+struct Listed {
+    name: String,
+    address: Option<IpAddr>,
+    is_control_plane: bool,
+    owner: Option<&'static str>,
+    taints: Vec<Taint>,
+}
+
+impl Listed {
+    fn of(object: &Json) -> Listed {
+        let metadata = &object["metadata"];
+        let has = |key: &str| metadata["labels"].get(key).or(metadata["annotations"].get(key));
+        let mut addresses = elements(&object["status"]["addresses"]);
+        let internal = addresses.find(|address| address["type"] == "InternalIP");
+        let is_lasting = |taint: &&Json| {
+            let key = taint["key"].as_str().unwrap_or_default();
+            !TRANSIENT_TAINTS.iter().any(|prefix| key.starts_with(prefix))
+        };
+        let taints = elements(&object["spec"]["taints"]).filter(is_lasting);
+        Listed {
+            name: metadata["name"].as_str().unwrap_or_default().escape_debug().to_string(),
+            address: internal.and_then(|internal| internal["address"].as_str()?.parse().ok()),
+            is_control_plane: has(CONTROL_PLANE_LABEL).is_some(),
+            owner: OWNERS.iter().find(|(key, _)| has(key).is_some()).map(|(_, owner)| *owner),
+            taints: taints.filter_map(|taint| Taint::deserialize(taint).ok()).collect(),
+        }
+    }
+
+    /// Fails with the reason, after the node's name.
+    fn adopt(self, host_at: &dyn Fn(&str) -> Host) -> Result<AdoptedNode, String> {
+        let Listed { name, address, is_control_plane, owner, taints } = self;
+        if let Some(owner) = owner {
+            return Err(format!("{name}: {owner} manages it"));
+        }
+        let address = address.ok_or_else(|| format!("{name}: it reports no address"))?.to_string();
+        let is_default = if is_control_plane {
+            taints == [Taint::of_control_plane()]
+        } else {
+            taints.is_empty()
+        };
+        let taints = (!is_default).then(|| taints.iter().map(Taint::to_string).collect());
+        let registration = Registration { taints, kubelet_flags: Flags::new() };
+        Ok(AdoptedNode { name, host: host_at(&address), address, registration, cri_socket: None })
+    }
+}
+
+/// A worker, or why it is left out.
+pub(super) type Worker = Result<AdoptedNode, String>;
+
+/// Returns the control plane nodes and the workers that the API server on `via` lists.
+pub(super) async fn list(
+    look: &dyn Look,
+    via: &Host,
+    host_at: &dyn Fn(&str) -> Host,
+) -> Result<(Vec<AdoptedNode>, Vec<Worker>), String> {
+    let get = |path: String| {
+        let query = api_client::get(via, Route::Own, &path).query;
+        async move { Ok(look.ask(via, vec![query]).await?.pop().unwrap_or(Reply::Absent)) }
+    };
+    let listed = paging::list(get, "/api/v1/nodes", None, Listed::of).await;
+    let listed = listed.map_err(|why| format!("the nodes cannot be listed on {via}: {why}"))?;
+    let mut nodes = Vec::new();
+    let mut workers = Vec::new();
+    for mut node in listed {
+        if !node.is_control_plane {
+            workers.push(node.adopt(host_at));
+            continue;
+        }
+        // On a host with several networks, the kubelet may report another address.
+        let pod = get(format!("/api/v1/namespaces/kube-system/pods/{API_SERVER}-{}", node.name));
+        node.address = pod.await.ok().as_ref().and_then(advertised_address).or(node.address);
+        nodes.push(node.adopt(host_at)?);
+    }
+    Ok((nodes, workers))
+}
+
+fn advertised_address(pod: &Reply) -> Option<IpAddr> {
+    let pod = object_in(pod)?;
+    let endpoint: SocketAddr =
+        pod["metadata"]["annotations"][ADDRESS_ANNOTATION].as_str()?.parse().ok()?;
+    Some(endpoint.ip())
+}
+
+/// Returns the workers that have the `declared` settings, and why each other one is left out. One
+/// such worker is no reason to leave the whole control plane alone.
+pub(super) async fn matching_workers(
+    look: &dyn Look,
+    workers: Vec<Worker>,
+    declared: &Declared,
+) -> (Vec<AdoptedNode>, Vec<String>) {
+    let checked = workers.into_iter().map(async |worker| {
+        let worker = worker?;
+        let about = |why: String| format!("{}: {why}", worker.name);
+        let inspection = Inspection::of(look, &worker.host, &worker.name, None, declared).await;
+        let objections = inspection.map_err(about)?.objections();
+        if !objections.is_empty() {
+            return Err(about(objections.join("; ")));
+        }
+        worker.check_identity(look).await.map_err(about)?;
+        Ok(worker)
+    });
+    let mut matching = Vec::new();
+    let mut unlisted = Vec::new();
+    for worker in join_all(checked).await {
+        match worker {
+            Ok(worker) => matching.push(worker),
+            Err(why) => unlisted.push(why),
+        }
+    }
+    (matching, unlisted)
+}
+
+impl AdoptedNode {
+    /// A kubelet reports its own address, so a compromised one could name another machine, which
+    /// the removal of its Node would then reset.
+    async fn check_identity(&self, look: &dyn Look) -> Result<(), String> {
+        let query = Query::Certificates { path: KUBELET_CERTIFICATE.to_owned() };
+        let reply = look.ask(&self.host, vec![query]).await.unwrap_or_default().pop();
+        let Some(Reply::Value(pem)) = reply else {
+            return Err(format!("{KUBELET_CERTIFICATE} cannot be read"));
+        };
+        let info = pem.as_str().and_then(|pem| Certificate::from_pem(pem).ok()?.info().ok());
+        let own = format!("CN=system:node:{}", self.name);
+        if info.is_some_and(|info| info.subject.ends_with(&own)) {
+            return Ok(());
+        }
+        Err(format!("the host at {} has the certificate of another node", self.address))
+    }
+
+    /// Adds the flags that a node in its place would need, and that kubeadm does not set itself.
+    pub(super) async fn read_kubelet_flags(&mut self, look: &dyn Look) {
+        let replies = look.ask(&self.host, vec![change::ask_flags(&self.host).query]).await;
+        let mut flags =
+            replies.unwrap_or_default().first().and_then(change::flags_in).unwrap_or_default();
+        self.cri_socket = flags.remove(SOCKET_FLAG);
+        self.cri_socket.take_if(|socket| socket.replace("/var/run/", "/run/") == ANY_SOCKET);
+        flags.remove("pod-infra-container-image");
+        flags.retain(|name, value| objection_to_flag(name, value).is_none());
+        flags.retain(|name, value| name != "node-ip" || *value != self.address);
+        self.registration.kubelet_flags = flags;
+    }
+}
+
+/// Returns the inputs `node_registration` and `cri_socket`, as far as they are needed.
+pub(super) fn inputs(nodes: &[AdoptedNode], workers: &[AdoptedNode]) -> Vec<(&'static str, Value)> {
+    let mut entries = BTreeMap::new();
+    for (role, of_role) in [("nodes", nodes), ("workers", workers)] {
+        let Some(first) = of_role.first() else { continue };
+        // An entry for the role also covers the nodes that join later.
+        if of_role.iter().all(|node| node.registration == first.registration) {
+            entries.insert(role, &first.registration);
+        } else {
+            entries.extend(of_role.iter().map(|node| (node.name.as_str(), &node.registration)));
+        }
+    }
+    entries.retain(|_, registration| **registration != Registration::default());
+    let mut inputs = Vec::new();
+    if !entries.is_empty() {
+        inputs.push(("node_registration", input(entries)));
+    }
+    if let Some(socket) = nodes.first().and_then(|node| node.cri_socket.as_ref())
+        && nodes.iter().chain(workers).all(|node| node.cri_socket.as_ref() == Some(socket))
+    {
+        inputs.push(("cri_socket", input(socket)));
+    }
+    inputs
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn node(name: &str, label: &str, taints: &[&str]) -> Worker {
+        let taints = taints.iter().map(|key| json!({ "key": key, "effect": "NoSchedule" }));
+        let object = json!({
+            "metadata": { "name": name, "labels": { label: "" } },
+            "spec": { "taints": taints.collect::<Json>() },
+            "status": { "addresses": [{ "type": "InternalIP", "address": "10.0.0.6" }] },
+        });
+        Listed::of(&object).adopt(&crate::testing::host)
+    }
+
+    #[test]
+    fn only_lasting_taints_that_differ_from_kubeadms_are_declared() {
+        let role = CONTROL_PLANE_LABEL;
+        let tainted = [node("a", role, &[role, "node.kubernetes.io/unschedulable"]).unwrap()];
+        assert_eq!(inputs(&tainted, &[]), []);
+
+        let untainted = [node("a", role, &[]).unwrap()];
+        let workers = [node("b", "x", &["gpu"]).unwrap(), node("c", "x", &[]).unwrap()];
+        let expected = json!({ "nodes": { "taints": [] }, "b": { "taints": ["gpu:NoSchedule"] } });
+        assert_eq!(inputs(&untainted, &workers), [("node_registration", input(expected))]);
+    }
+
+    #[test]
+    fn machine_of_a_controller_is_not_adopted() {
+        assert_eq!(node("a", "karpenter.sh/nodepool", &[]).unwrap_err(), "a: Karpenter manages it");
+    }
+}
