@@ -16,7 +16,7 @@ use quorate_providers::tls::Certificate;
 use time::Duration;
 
 use super::member::{MANIFEST, SNAPSHOTS};
-use super::{RunningCluster, RunningMember, UNIT};
+use super::{AdoptedControlPlane, RunningCluster, RunningMember, UNIT};
 
 impl RunningCluster {
     /// Returns the host and path of each CA key stored next to its certificate.
@@ -42,7 +42,9 @@ impl RunningCluster {
         let open_listeners = self.members.iter().filter_map(|member| {
             listeners::warning(&member.name, &Listener::all(&member.process.flags))
         });
-        warnings.into_iter().flatten().chain(self.unsafe_releases()).chain(open_listeners).collect()
+        let of_control_plane = self.control_plane.iter().flat_map(AdoptedControlPlane::findings);
+        let of_etcd = warnings.into_iter().flatten().chain(self.unsafe_releases());
+        of_etcd.chain(open_listeners).chain(of_control_plane).collect()
     }
 
     fn list(&self, rows: impl Fn(&RunningMember) -> Vec<String>) -> Option<String> {
@@ -52,12 +54,16 @@ impl RunningCluster {
         Some(rows.collect::<String>()).filter(|rows| !rows.is_empty())
     }
 
-    fn owned_by_kubespray(&self) -> Option<Diagnostic> {
+    pub(super) fn is_owned_by_kubespray(&self) -> bool {
         let has_its_unit = |member: &RunningMember| {
             let paths = member.unit.iter().flat_map(|unit| &unit.files);
             paths.filter_map(|path| member.text(path)).any(kubespray::has_written)
         };
-        if !self.members.iter().any(has_its_unit) {
+        self.members.iter().any(has_its_unit)
+    }
+
+    fn owned_by_kubespray(&self) -> Option<Diagnostic> {
+        if !self.is_owned_by_kubespray() {
             return None;
         }
         let detail = "Its next run would put back its own unit, settings and binary. After an \
@@ -133,8 +139,13 @@ impl RunningCluster {
             pod.iter().flat_map(ParsedPod::extras).chain(urls).chain(unit).collect()
         })?;
         let detail = format!("The module cannot preserve these member settings:{rows}");
-        let help = "A member loses these settings only when you remove it from \
-                    keep_existing_config. Leave it there for as long as you need them.";
+        let help = if self.is_stacked() {
+            "The members lose these settings in their conversion to systemd. `unit_settings` and \
+             `extra_envs` can replace some."
+        } else {
+            "A member loses these settings only when you remove it from keep_existing_config. \
+             Leave it there for as long as you need them."
+        };
         Some(Diagnostic::warning("Some settings cannot be preserved", detail).help(help))
     }
 
@@ -264,8 +275,12 @@ pub(super) mod tests {
         let arguments =
             "etcd\0--advertise-client-urls=https://10.0.0.6:2379,https://10.0.0.6:4001\0";
         second.process = Process::read(arguments, "", "0::/system.slice/etcd.service").unwrap();
-        let cluster =
-            RunningCluster { runner: Runner::Systemd, id: "1".to_owned(), members: vec![second] };
+        let cluster = RunningCluster {
+            runner: Runner::Systemd,
+            id: "1".to_owned(),
+            members: vec![second],
+            control_plane: None,
+        };
         let warning = cluster.unpreserved_settings().unwrap();
         assert!(
             warning.detail.ends_with("10.0.0.6: the client URL https://10.0.0.6:4001"),
@@ -293,6 +308,7 @@ pub(super) mod tests {
                 runner: Runner::Systemd,
                 id: "1".to_owned(),
                 members: vec![member],
+                control_plane: None,
             };
             cluster.findings(now).iter().map(|finding| finding.summary).collect()
         };

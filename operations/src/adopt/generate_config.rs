@@ -13,13 +13,24 @@ use quorate_transport::path::parent;
 use super::member::{API_SERVER, PACKAGES, RunningMember};
 use super::{RunningCluster, UNIT, flags};
 
+/// The `unit_settings` with which etcd gets CPU time before the pods, and outlives them when memory
+/// runs out.
+const BESIDE_PODS: [(&str, i64); 3] =
+    [("CPUWeight", 10000), ("IOWeight", 10000), ("OOMScoreAdjust", -999)];
+
 /// A resource address in the module, such as `etcd_service.member`, and import IDs by member.
 pub type Imports = (&'static str, BTreeMap<String, String>);
 
 impl RunningCluster {
+    /// Returns the `source` of the etcd module.
+    pub fn module(&self) -> &'static str {
+        if self.is_stacked() { Runner::Systemd.module() } else { self.runner.module() }
+    }
+
     /// Returns the objects to import for each member.
     pub fn imports(&self) -> Vec<Imports> {
         match self.runner {
+            _ if self.is_stacked() => self.stacked_imports(),
             Runner::Kubelet => self.static_pod_imports(),
             Runner::Systemd => self.systemd_imports(),
         }
@@ -28,6 +39,7 @@ impl RunningCluster {
     /// Returns the module inputs that describe the cluster, except for the members and the CA.
     pub fn inputs(&self) -> Vec<(&'static str, Value)> {
         let mut inputs = match self.runner {
+            _ if self.is_stacked() => self.stacked_inputs(),
             Runner::Kubelet => self.static_pod_inputs(),
             Runner::Systemd => self.systemd_inputs(),
         };
@@ -46,7 +58,7 @@ impl RunningCluster {
         inputs.extend(self.san_inputs());
         // Static pods are not restricted by default. A restriction that the members already have is
         // among their flags.
-        if self.runner == Runner::Systemd {
+        if self.runner == Runner::Systemd || self.is_stacked() {
             inputs.push(("restrict_peers", false.into()));
         }
         inputs.extend(flags::inputs(&self.members).into_iter().chain(self.unit_inputs()));
@@ -63,6 +75,26 @@ impl RunningCluster {
     fn each(&self, object: &'static str, id: impl Fn(&RunningMember) -> Option<String>) -> Imports {
         let ids = self.members.iter().filter_map(|member| Some((member.name.clone(), id(member)?)));
         (object, ids.collect())
+    }
+
+    fn stacked_inputs(&self) -> Vec<(&'static str, Value)> {
+        let Some(first) = self.members.first() else { return Vec::new() };
+        vec![
+            ("etcd_version", first.version.as_str().into()),
+            ("unit_settings", Value::object(BESIDE_PODS.map(|(name, value)| (name, value.into())))),
+        ]
+    }
+
+    fn stacked_imports(&self) -> Vec<Imports> {
+        let mut certificates = BTreeMap::new();
+        for member in &self.members {
+            for profile in ["server", "peer", "healthcheck-client"] {
+                let path = format!("{CERTIFICATES_DIR}/etcd/{profile}.crt");
+                certificates.insert(format!("{}/{profile}", member.name), path);
+            }
+        }
+        let members = self.each("etcd_service.member", |member| Some(member.name.clone()));
+        vec![members, ("pki_certificate.stacked", certificates)]
     }
 
     fn static_pod_inputs(&self) -> Vec<(&'static str, Value)> {
@@ -87,17 +119,18 @@ impl RunningCluster {
         inputs
     }
 
+    /// Returns true if an API server on a member's host uses this cluster.
+    pub(super) fn is_used_on(&self, member: &RunningMember) -> bool {
+        let Some(manifest) = member.text(API_SERVER) else { return false };
+        let mut urls = self.members.iter().filter_map(|member| member.process.client_url());
+        is_stacked(manifest) || urls.any(|url| manifest.contains(url))
+    }
+
     /// Returns the manifests of the colocated API servers that use this cluster, by member name.
     /// Empty if only some hosts have a stacked API server.
     fn api_servers(&self) -> BTreeMap<&str, &str> {
-        let urls: Vec<&str> =
-            self.members.iter().filter_map(|member| member.process.client_url()).collect();
-        let uses =
-            |manifest: &&str| is_stacked(manifest) || urls.iter().any(|url| manifest.contains(url));
-        let found = self.members.iter().filter_map(|member| {
-            let manifest = member.text(API_SERVER).filter(uses)?;
-            Some((&*member.name, manifest))
-        });
+        let using = self.members.iter().filter(|member| self.is_used_on(member));
+        let found = using.filter_map(|member| Some((&*member.name, member.text(API_SERVER)?)));
         let found: BTreeMap<&str, &str> = found.collect();
         let is_everywhere = found.len() == self.members.len();
         let is_uniform = found.values().all(|manifest| is_stacked(manifest) == is_everywhere);

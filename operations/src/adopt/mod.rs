@@ -8,6 +8,7 @@
 
 pub(super) mod addresses;
 mod authorities;
+mod control_plane;
 mod findings;
 mod flags;
 mod generate_config;
@@ -31,6 +32,7 @@ use quorate_providers::modules::Runner;
 use self::process::{Process, Supervisor};
 
 pub use self::authorities::TrustedCa;
+pub use self::control_plane::{AdoptedControlPlane, NamedHosts, declined};
 pub use self::generate_config::Imports;
 pub use self::member::RunningMember;
 
@@ -46,6 +48,8 @@ pub struct RunningCluster {
     pub id: String,
     /// The members, sorted by name.
     pub members: Vec<RunningMember>,
+    /// The control plane that is adopted too. See [`RunningCluster::find_control_plane`].
+    pub control_plane: Option<AdoptedControlPlane>,
 }
 
 /// The result of probing a host: its etcd process, endpoint status and member list.
@@ -125,7 +129,7 @@ pub async fn discover(
     let mut members = all(examined)?;
     members.sort_by(|a, b| a.name.cmp(&b.name));
     unsupported::check_all(&members)?;
-    Ok(RunningCluster { runner, id: id.to_string(), members })
+    Ok(RunningCluster { runner, id: id.to_string(), members, control_plane: None })
 }
 
 /// Adds advice if a listed member's host was not found. The `first` host tells whether it runs.

@@ -76,8 +76,12 @@ mod tests {
             member.unit.as_mut().unwrap().files = vec!["/unit".to_owned()];
             member
         });
-        let cluster =
-            RunningCluster { runner: Runner::Systemd, id: "c".into(), members: members.into() };
+        let cluster = RunningCluster {
+            runner: Runner::Systemd,
+            id: "c".into(),
+            members: members.into(),
+            control_plane: None,
+        };
         assert_eq!(
             Value::object(cluster.unit_inputs()).to_json().unwrap().to_string(),
             r#"{"extra_envs":{"A":"5% b","GOGC":"50"},"unit_settings":{"Nice":"-10"}}"#

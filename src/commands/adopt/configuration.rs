@@ -1,10 +1,16 @@
 //! Generates the configuration that `adopt` writes for an existing cluster.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::addr::quoted;
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
 use quorate_engine::value::Value;
-use quorate_operations::adopt::{Imports, RunningCluster, TrustedCa};
+use quorate_operations::adopt::{AdoptedControlPlane, Imports, RunningCluster, TrustedCa};
+use quorate_providers::kubeadm::adoption::{AdoptedFile, AdoptedNode};
+
+/// The directory with copies of the nodes' files, each under its path on the nodes.
+const COPIES: &str = "files";
 
 /// The name and content of each file.
 pub type Files = Vec<(String, String)>;
@@ -13,8 +19,17 @@ pub type Files = Vec<(String, String)>;
 pub fn files(cluster: &RunningCluster, user: Option<&str>, kept: &[&str]) -> Files {
     let mut files = vec![
         ("main.hcl".to_owned(), formatted(&main(cluster, user, kept))),
-        ("imports.hcl".to_owned(), formatted(&imports(cluster, &cluster.imports()))),
+        ("imports.hcl".to_owned(), formatted(&etcd_imports(cluster))),
     ];
+    if let Some(control_plane) = &cluster.control_plane {
+        let imports = imports_file(&import_blocks("kubernetes", &control_plane.imports()));
+        files.push(("kubernetes-imports.hcl".to_owned(), formatted(&imports)));
+        for (path, file) in &control_plane.running.files {
+            if let AdoptedFile::Public(text) = file {
+                files.push((format!("{COPIES}{path}"), text.clone()));
+            }
+        }
+    }
     for TrustedCa { prefix, certificates, chain } in cluster.authorities() {
         files.push((format!("{prefix}ca.crt"), certificates));
         if !chain.is_empty() {
@@ -41,49 +56,128 @@ fn literal(value: &Value) -> String {
             format!("[\n{}]", items.collect::<String>())
         }
         Value::Object(attrs) => {
-            let attrs = attrs
-                .iter()
-                .map(|(name, value)| format!("{} = {}\n", quoted(name), literal(value)));
+            let attrs =
+                attrs.iter().map(|(name, value)| format!("{} = {}\n", key(name), literal(value)));
             format!("{{\n{}}}", attrs.collect::<String>())
         }
         other => other.to_console(),
     }
 }
 
+/// Quotes the key of an object, unless it is a plain word.
+fn key(name: &str) -> String {
+    let is_word = name.starts_with(|first: char| first.is_ascii_alphabetic())
+        && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+    let is_keyword = ["false", "for", "null", "true"].contains(&name);
+    if is_word && !is_keyword { name.to_owned() } else { quoted(name) }
+}
+
+fn arguments(inputs: &[(&str, Value)]) -> String {
+    inputs.iter().map(|(name, value)| format!("{name} = {}\n", literal(value))).collect()
+}
+
 fn main(cluster: &RunningCluster, user: Option<&str>, kept: &[&str]) -> String {
     let members = cluster.members.iter().map(|member| (&*member.name, member.entry()));
-    let members = Value::object(members);
-    let names = Value::tuple(kept.iter().map(|name| Value::from(*name)));
+    let mut members = literal(&Value::object(members));
+    let mut locals = String::new();
+    let ownership = if cluster.is_stacked() {
+        locals = format!(
+            "locals {{\n# Each is an etcd member and a Kubernetes node.\nmachines = {members}\n}}\n\n"
+        );
+        "local.machines".clone_into(&mut members);
+        "# The members are still kubeadm's static pods. Remove the next line to convert them to\n\
+         # systemd with the settings below, one at a time: see docs/adopt-kubernetes.md.\n\
+         stacked = true"
+            .to_owned()
+    } else {
+        let names = Value::tuple(kept.iter().map(|name| Value::from(*name)));
+        format!(
+            "# These members keep their existing configuration. When you remove a name, the next \
+             plan applies\n# the settings below to that member and restarts it while the other \
+             members keep running.\nkeep_existing_config = {}",
+            literal(&names)
+        )
+    };
     let (cas, keys): (String, String) =
         cluster.authorities().iter().map(|ca| authority(cluster, ca, user)).unzip();
-    let inputs: String = cluster
-        .inputs()
-        .iter()
-        .map(|(name, value)| format!("{name} = {}\n", literal(value)))
-        .collect();
-    let (hosts, given) = hosts(cluster, user);
+    let inputs = arguments(&cluster.inputs());
+    let places = cluster.members.iter().map(|member| Place {
+        name: &member.name,
+        address: member.address.to_string(),
+        reached_at: &member.reached_at,
+    });
+    let (hosts, given) = hosts("member", &places.collect::<Vec<_>>(), user);
+    let kubernetes = cluster.control_plane.as_ref().map(|adopted| kubernetes(adopted, user));
     format!(
-        r#"{hosts}module "etcd" {{
+        r#"{locals}{hosts}module "etcd" {{
 source = "{source}"
 {given}
 members = {members}
 
-# These members keep their existing configuration. When you remove a name, the next plan applies
-# the settings below to that member and restarts it while the other members keep running.
-keep_existing_config = {names}
+{ownership}
 
 {inputs}
 # The CA that the members trust. Issuing or renewing certificates requires its private key.
 {cas}}}
 
-{keys}output "endpoints" {{
+{kubernetes}{keys}output "endpoints" {{
 value = module.etcd.endpoints
 }}
 "#,
-        source = cluster.runner.module(),
-        members = literal(&members),
-        names = literal(&names),
+        source = cluster.module(),
+        kubernetes = kubernetes.unwrap_or_default(),
     )
+}
+
+/// Returns the `control-plane` module.
+fn kubernetes(adopted: &AdoptedControlPlane, user: Option<&str>) -> String {
+    let running = &adopted.running;
+    let addresses = |nodes: &[AdoptedNode]| {
+        literal(&Value::object(nodes.iter().map(|node| (&*node.name, Value::from(&*node.address)))))
+    };
+    let places = running.nodes.iter().chain(&running.workers).filter_map(|node| {
+        let reached_at = adopted.reached_at.get(&node.name)?;
+        Some(Place { name: &node.name, address: node.address.clone(), reached_at })
+    });
+    let (hosts, given) = hosts("node", &places.collect::<Vec<_>>(), user);
+    let nodes =
+        if running.is_stacked { "local.machines".to_owned() } else { addresses(&running.nodes) };
+    let mut workers = String::new();
+    if !running.workers.is_empty() {
+        workers = format!(
+            "\n# Before the first apply, remove those of an autoscaler, also from \
+             kubernetes-imports.hcl.\nworkers = {}\n",
+            addresses(&running.workers)
+        );
+    }
+    format!(
+        r#"{hosts}module "kubernetes" {{
+source = "builtin:control-plane"
+etcd = module.etcd
+{given}control_plane_endpoint = {endpoint}
+nodes = {nodes}
+{workers}
+{files}{inputs}}}
+
+"#,
+        endpoint = quoted(&running.endpoint),
+        files = node_files(&running.files),
+        inputs = arguments(&running.inputs),
+    )
+}
+
+/// Returns the input `files`, if there are any.
+fn node_files(files: &BTreeMap<String, AdoptedFile>) -> String {
+    if files.is_empty() {
+        return String::new();
+    }
+    let entry = |(path, file): (&String, &AdoptedFile)| match file {
+        AdoptedFile::Public(_) => {
+            format!("{} = file({})\n", quoted(path), quoted(&format!("{COPIES}{path}")))
+        }
+        AdoptedFile::Captured => format!("{} = null # sealed in the state\n", quoted(path)),
+    };
+    format!("files = {{\n{}}}\n", files.iter().map(entry).collect::<String>())
 }
 
 /// Returns the module inputs of a CA, and the variable for its key.
@@ -124,26 +218,33 @@ fn read_key(cluster: &RunningCluster, user: Option<&str>) -> Option<String> {
     cluster.ca_key_paths().first().map(|(host, path)| format!("ssh {user}{host} {sudo}cat {path}"))
 }
 
-/// Returns a `data "host"` block, if any SSH address differs from its member address, and the
-/// module inputs that configure SSH.
-fn hosts(cluster: &RunningCluster, user: Option<&str>) -> (String, String) {
+/// A member or a node.
+struct Place<'a> {
+    name: &'a str,
+    address: String,
+    /// Its SSH address.
+    reached_at: &'a str,
+}
+
+/// Returns a `data "host"` block with this `label`, if any SSH address differs from the other
+/// address, and the module inputs that configure SSH.
+fn hosts(label: &str, places: &[Place<'_>], user: Option<&str>) -> (String, String) {
     let user = user.map(quoted);
     let host_user = user.as_ref().map_or_else(String::new, |user| format!("host_user = {user}\n"));
-    if cluster.members.iter().all(|member| member.reached_at == member.address.to_string()) {
+    if places.iter().all(|place| place.reached_at == place.address) {
         return (String::new(), host_user);
     }
-    let places =
-        cluster.members.iter().map(|member| (&*member.name, Value::from(&*member.reached_at)));
+    let places = places.iter().map(|place| (place.name, Value::from(place.reached_at)));
     let user = user.map_or_else(String::new, |user| format!("user = {user}\n"));
     let places = literal(&Value::object(places));
     let hosts = format!(
-        "data \"host\" \"member\" {{\nfor_each = {places}\n\nname = each.key\naddress = each.value\n{user}}}\n\n"
+        "data \"host\" \"{label}\" {{\nfor_each = {places}\n\nname = each.key\naddress = each.value\n{user}}}\n\n"
     );
-    // Members added later are reached at their member addresses.
-    (hosts, format!("hosts = data.host.member\n{host_user}"))
+    // Those added later are reached at their other addresses.
+    (hosts, format!("hosts = data.host.{label}\n{host_user}"))
 }
 
-fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
+fn etcd_imports(cluster: &RunningCluster) -> String {
     let mut single =
         vec![("pki_ca.this[\"etcd-ca\"]", "etcd-ca"), ("etcd_cluster.this", &*cluster.id)];
     if cluster.authorities().len() > 1 {
@@ -153,6 +254,11 @@ fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
     for (to, id) in single {
         blocks += &format!("import {{\nto = module.etcd.{to}\nid = {}\n}}\n\n", quoted(id));
     }
+    imports_file(&(blocks + &import_blocks("etcd", &cluster.imports())))
+}
+
+fn import_blocks(module: &str, imports: &[Imports]) -> String {
+    let mut blocks = String::new();
     for (object, ids) in imports {
         let Some(first_id) = ids.values().next() else { continue };
         let (for_each, id) = if ids.iter().all(|(name, id)| name == id) {
@@ -163,9 +269,13 @@ fn imports(cluster: &RunningCluster, imports: &[Imports]) -> String {
             let ids = ids.iter().map(|(name, id)| (&**name, Value::from(&**id)));
             (literal(&Value::object(ids)), "each.value".to_owned())
         };
-        let to = format!("module.etcd.{object}[each.key]");
+        let to = format!("module.{module}.{object}[each.key]");
         blocks += &format!("import {{\nfor_each = {for_each}\nto = {to}\nid = {id}\n}}\n\n");
     }
+    blocks
+}
+
+fn imports_file(blocks: &str) -> String {
     format!(
         "# Imports the existing cluster. Delete this file after the first apply.\n\n{}\n",
         blocks.trim_end()

@@ -21,8 +21,35 @@ fn details_help() -> Help {
     )
 }
 
+/// Says why a configuration with a control plane must not be written: its plan is refused, or would
+/// restart something.
+pub fn objections(context: &mut Context, files: Files) -> Result<Vec<String>, Stop> {
+    let earlier = context.diagnostics.len();
+    let planned = plan(context, files);
+    let found = context.diagnostics.split_off(earlier);
+    let mut objections = Vec::new();
+    match planned {
+        Ok(plan) => {
+            let restarting: Vec<_> =
+                plan.disruptions.iter().flat_map(|disruption| &disruption.objects).collect();
+            for object in plan.objects.iter().filter(|object| restarting.contains(&&object.addr)) {
+                let notes = object.change.planned().map(|planned| planned.notes.join("; "));
+                let notes = notes.unwrap_or_default();
+                objections.push(format!("{} would cause a restart: {notes}", object.addr));
+            }
+        }
+        Err(Stop::Reported(_)) => {
+            let errors = found.iter().filter(|found| found.severity == Severity::Error);
+            objections.extend(errors.map(|error| format!("{}: {}", error.summary, error.detail)));
+            objections.dedup();
+        }
+        Err(other) => return Err(other),
+    }
+    Ok(objections)
+}
+
 /// Reports what both configurations would change. Fails only if `written` cannot be planned.
-pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), Stop> {
+pub fn run(context: &mut Context, written: Files, managed: Option<Files>) -> Result<(), Stop> {
     let first = plan(context, written).inspect_err(|_| {
         let detail = "The files were written, but planning them failed. No host was changed.";
         let help = help!(
@@ -32,14 +59,29 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
         );
         context.diagnostics.push(Diagnostic::error("Adoption is incomplete", detail).help(help));
     })?;
+    let has_control_plane =
+        first.objects.iter().any(|object| &*object.addr.block.kind == "kubeadm_node");
     context.ui.line(format_args!("Plan: {}.", plan_counts(&first)))?;
     if first.changed_hosts().is_empty() {
         context.ui.line("No host was changed, and the first apply will not change any either.")?;
+    } else if has_control_plane {
+        // `objections` has ruled out a restart.
+        context.ui.line(
+            "No host was changed. The first apply restarts nothing: it seals the keys of \
+             Kubernetes in the state, and may update kubeadm's ConfigMaps.",
+        )?;
     } else {
         let detail = format!("Besides the imports, it would:{}", changes(&first));
         let warning = Diagnostic::warning("The first apply changes hosts", detail);
         context.diagnostics.push(warning.help(help!("Review them with \"{}\".", Quorate::Plan)));
     }
+    if let Some(managed) = managed {
+        preview_management(context, &first, managed)?;
+    }
+    Ok(context.ui.line("")?)
+}
+
+fn preview_management(context: &mut Context, first: &Plan, managed: Files) -> Result<(), Stop> {
     let earlier = context.diagnostics.len();
     let second = plan(context, managed);
     let found = context.diagnostics.split_off(earlier);
@@ -60,7 +102,7 @@ pub fn run(context: &mut Context, written: Files, managed: Files) -> Result<(), 
         let warning = Diagnostic::warning(summary, format!("Without keep_existing_config:{rows}"));
         context.diagnostics.push(warning.help(details_help()));
     }
-    Ok(context.ui.line("")?)
+    Ok(())
 }
 
 /// Plans the files against an empty state.

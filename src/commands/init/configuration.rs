@@ -351,7 +351,11 @@ pub fn quoted(name: &str) -> String {
 
 /// Creates a file. Fails if it already exists.
 pub fn create_file(path: &str, text: &str) -> Result<(), Diagnostic> {
-    let written = File::create_new(path).and_then(|mut file| file.write_all(text.as_bytes()));
+    let directory = std::path::Path::new(path).parent();
+    let written = directory
+        .map_or(Ok(()), std::fs::create_dir_all)
+        .and_then(|()| File::create_new(path))
+        .and_then(|mut file| file.write_all(text.as_bytes()));
     written.map_err(|error| {
         let detail = format!("Creating {path} failed: {error}.");
         Diagnostic::external("Cannot write the configuration", detail)
