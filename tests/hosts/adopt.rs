@@ -126,7 +126,7 @@ fn check_adoption(layout: &Layout) {
     }
     workspace.run(&APPLY).expect_exit(0);
     let last = "= \"10.77.0.13\"\n";
-    workspace.edit(last, &format!("{last}    \"h4\" = \"10.77.0.14\"\n"));
+    workspace.edit(last, &format!("{last}    h4 = \"10.77.0.14\"\n"));
     workspace.run(&APPLY).expect_exit(0);
     traffic.end(&client).assert_no_disruption();
     lab::power_cycle(&["h1", "h2", "h3", "h4"]);

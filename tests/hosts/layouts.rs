@@ -93,7 +93,7 @@ impl LayoutCluster {
     /// Replaces etcd3 with a member on the fourth host.
     fn replace(&self, entry: &str) {
         self.workspace
-            .shell(r#"sed -i '/^    "etcd3" *= {$/,/^    }$/d; /^    "etcd3" *= /d' main.hcl"#);
+            .shell(r#"sed -i '/^    etcd3 *= {$/,/^    }$/d; /^    etcd3 *= /d' main.hcl"#);
         self.workspace.edit("  members = {\n", &format!("  members = {{\n    etcd4 = {entry}\n"));
         self.apply();
         self.client.assert_one_cluster(&ADDRESSES);

@@ -64,7 +64,8 @@ repackage() { # hN PACKAGE FILE...
   printf '%s\n' "Package: $2" "Version: $(release)-1.1" 'Architecture: all' 'Maintainer: lab' \
     "Description: $2" > "$work/DEBIAN/control"
   dpkg-deb -Znone --build "$work" "$root/srv/packages/$2.deb"
-  ( cd "$root/srv/packages" && dpkg-scanpackages --hash sha256 "./$2.deb" >> Packages )
+  dpkg-scanpackages --hash sha256 "$root/srv/packages/$2.deb" |
+    sed "s,^Filename: .*,Filename: ./$2.deb," >> "$root/srv/packages/Packages"
   rm -r "$work"
 }
 

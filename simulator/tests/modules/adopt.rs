@@ -38,7 +38,7 @@ const IDS: [(&str, &str); 14] = [
 const NOT_IMPORTED: [&str; 5] =
     ["container_runtime", "pki_ca", "etcd_cluster", "kubeadm_cluster", "kubeadm_node"];
 
-fn objects(bench: &Bench) -> BTreeMap<InstanceAddr, Stored> {
+pub(super) fn objects(bench: &Bench) -> BTreeMap<InstanceAddr, Stored> {
     bench.lock().state().objects.clone()
 }
 

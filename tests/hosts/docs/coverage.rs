@@ -8,7 +8,8 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 17] = [
+const COVERED: [&str; 18] = [
+    "adopt-kubernetes.md",
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",

@@ -268,6 +268,11 @@ mod slow {
         reader.run("kubectl get configmap kept");
         judge::assert_new_pod_works();
         reader.assert_converged(&THREE);
+
+        let api_server = lab::on("h4", "pidof kube-apiserver");
+        println!("{}", reader.follow("adopt-kubernetes.md#move-from-control_planes-to-the-module"));
+        assert_eq!(lab::on("h4", "pidof kube-apiserver"), api_server);
+        reader.assert_converged(&THREE);
     }
 
     #[test]

@@ -8,6 +8,7 @@
 //! substituted. Hidden test code would make the pages hard to edit, and readers could not correct
 //! pages that are generated from tests.
 
+mod adopted_kubernetes;
 mod adoption;
 mod backups;
 mod configuration;
@@ -27,6 +28,7 @@ mod reader;
 mod readme_kubernetes;
 mod reconfigured_kubernetes;
 mod recovery;
+mod running_apply;
 mod screens;
 mod shared_cluster;
 mod terminal;

@@ -50,22 +50,46 @@ impl SharedCluster {
         if existing.trim() != format!("{count} {}", layout.version) {
             script("machines", &["up", count, &layout.version]);
         }
-        let reader = Reader::attach(Terminal::at(directory().join("home")), &ADDRESSES);
-        install_kubectl(&reader);
-        reader.run("cd ../work; export QUORATE_TIMEOUT_SCALE=3");
-        let mut workspace = Workspace::at(directory());
-        workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
-        let cluster = SharedCluster { reader, workspace };
+        let cluster = SharedCluster::attach();
         once("initialized", || cluster.init(layout));
         once("applied", || cluster.first_apply());
         once("deployed", || cluster.deploy());
         cluster
     }
 
+    /// Like [`SharedCluster::start`], for `count` stacked nodes that plain kubeadm has set up. The
+    /// directory is empty at first.
+    pub fn inherit(count: usize) -> SharedCluster {
+        let version = lab::kubernetes_before_upgrade();
+        let existing = fs::read_to_string(directory().join("layout")).unwrap_or_default();
+        let layout = format!("{count} {version} stacked");
+        if existing != layout {
+            script("machines", &["up", "0", &version]);
+            script("guide-stacked", &[&count.to_string(), &version]);
+            fs::write(directory().join("layout"), layout).unwrap();
+        }
+        once("deployed", || drop(script("machines", &["deploy", "h1"])));
+        SharedCluster::attach()
+    }
+
+    fn attach() -> SharedCluster {
+        let reader = Reader::attach(Terminal::at(directory().join("home")), &ADDRESSES);
+        install_kubectl(&reader);
+        reader.run("cd ../work; export QUORATE_TIMEOUT_SCALE=3");
+        let mut workspace = Workspace::at(directory());
+        workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
+        SharedCluster { reader, workspace }
+    }
+
     /// Runs the selected rows, by default all, and checks the cluster after each.
     pub fn run_rows(layout: &Layout, rows: &[Row]) {
+        SharedCluster::run_rows_on(|| SharedCluster::start(layout), rows);
+    }
+
+    /// Like [`SharedCluster::run_rows`], on the cluster that `start` returns.
+    pub fn run_rows_on(start: impl Fn() -> SharedCluster, rows: &[Row]) {
         for (name, row) in rows.iter().filter(|(name, _)| lab::is_wanted(name, true)) {
-            let mut cluster = SharedCluster::start(layout);
+            let mut cluster = start();
             let started = Instant::now();
             row(&mut cluster);
             cluster.assert_healthy();

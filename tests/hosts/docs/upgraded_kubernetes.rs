@@ -3,12 +3,11 @@
 //! An upgrade takes many minutes, so one of them gets all faults: each row continues where the
 //! previous one has stopped it. After the rollback, a second one runs undisturbed.
 
-use std::fs::{self, File};
-use std::path::{Path, PathBuf};
-use std::process::Child;
-use std::time::{Duration, Instant};
+use std::fs;
+use std::path::Path;
 
 use super::reader::assert_contains;
+use super::running_apply::Apply;
 use super::shared_cluster::{Layout, SharedCluster};
 use crate::{judge, lab};
 
@@ -22,41 +21,7 @@ const SCHEDULER: &str = "local.scheduler";
 const COMPONENTS: &str = "pidof kube-apiserver; find /etc/kubernetes/manifests -type f -ls";
 const KUBELET_VERSION: &str = "/proc/$(systemctl show -p MainPID --value kubelet)/exe --version";
 
-/// An apply during which the test causes a fault.
-struct Apply {
-    process: Child,
-    log: PathBuf,
-    deadline: Instant,
-}
-
 impl Apply {
-    fn begin(cluster: &SharedCluster) -> Apply {
-        let log = cluster.workspace.path().join("apply.log");
-        let file = File::create(&log).unwrap();
-        let mut command = cluster.workspace.command(&["apply", "-auto-approve"]);
-        let process = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
-        Apply { process, log, deadline: Instant::now() + Duration::from_secs(1800) }
-    }
-
-    fn output(&self) -> String {
-        String::from_utf8_lossy(&fs::read(&self.log).unwrap()).into_owned()
-    }
-
-    fn pause(&mut self) {
-        if Instant::now() > self.deadline {
-            self.kill();
-            panic!("the apply timed out:\n{}", self.output());
-        }
-        std::thread::sleep(Duration::from_millis(250));
-    }
-
-    fn run_until(&mut self, condition: impl Fn(&Apply) -> bool) {
-        while !condition(self) {
-            assert_eq!(self.process.try_wait().unwrap(), None, "{}", self.output());
-            self.pause();
-        }
-    }
-
     /// Waits until `kubeadm upgrade` has replaced the manifest of a component.
     fn run_until_replaced(&mut self, host: &str, component: &str) {
         let manifest = format!("hosts/{host}/root/etc/kubernetes/manifests/{component}.yaml");
@@ -67,26 +32,6 @@ impl Apply {
             is_new && lab::succeeds_on(host, "pidof kubeadm")
         });
     }
-
-    fn kill(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
-    }
-
-    /// Waits for the end, and returns the output as one line.
-    fn expect_exit(mut self, status: i32) -> String {
-        while self.process.try_wait().unwrap().is_none() {
-            self.pause();
-        }
-        let output = self.output();
-        println!("{output}");
-        assert_eq!(self.process.wait().unwrap().code(), Some(status));
-        unwrapped(&output)
-    }
-}
-
-fn unwrapped(output: &str) -> String {
-    Vec::from_iter(output.replace('│', "").split_whitespace()).join(" ")
 }
 
 fn new_version() -> String {

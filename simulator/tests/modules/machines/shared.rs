@@ -20,7 +20,7 @@ const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
 const REPLACED: [&str; 3] = ["cp1", "cp2", "cp3"];
 const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
 
-fn address(name: &str) -> String {
+pub(super) fn address(name: &str) -> String {
     name.replace("cp", "10.0.0.1")
 }
 
@@ -44,7 +44,7 @@ fn config(names: &[&str]) -> String {
 }
 
 impl Cluster {
-    fn empty() -> Cluster {
+    pub(super) fn empty() -> Cluster {
         let (fakes, simulation) = simulated();
         let cluster = Cluster { bench: Bench::with(fake_hosts(fakes.clone())), fakes, simulation };
         for name in ALL {
@@ -73,7 +73,7 @@ impl Cluster {
         host.world().units.extend(units.map(|unit| (unit.to_owned(), None)));
     }
 
-    fn reinstall(&self, name: &str) {
+    pub(super) fn reinstall(&self, name: &str) {
         let host = self.host(name);
         self.simulation.kill(name);
         host.world().files.clear();
@@ -83,12 +83,12 @@ impl Cluster {
         self.simulation.revive(name);
     }
 
-    fn power_off(&self, name: &str) {
+    pub(super) fn power_off(&self, name: &str) {
         self.simulation.kill(name);
         self.host(name).fault(0, HostFault::Unreachable);
     }
 
-    fn power_on(&self, name: &str) {
+    pub(super) fn power_on(&self, name: &str) {
         self.host(name).world().fault = None;
         self.simulation.revive(name);
     }
@@ -110,7 +110,7 @@ impl Cluster {
     }
 
     #[track_caller]
-    fn assert_kept_serving(&self) {
+    pub(super) fn assert_kept_serving(&self) {
         assert_eq!(self.simulation.quorum_losses(), NONE);
         self.assert_undisturbed();
     }
