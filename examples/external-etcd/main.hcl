@@ -1,5 +1,5 @@
 # A kubeadm cluster after the migration from stacked to external etcd.
-# See docs/kubernetes.md for the procedure.
+# See docs/self-managed-kubernetes.md for the procedure.
 
 module "etcd" {
   source    = "builtin:etcd-static-pod"

@@ -18,7 +18,7 @@ const SECOND_NODE: &str = r#", cp1 = "10.0.1.2""#;
 /// The rows of a default terminal.
 const SCREEN: usize = 24;
 
-/// As in `docs/kubernetes.md`.
+/// As in `docs/reconfigure-kubernetes.md`.
 const AUDIT: &str = r#"
     files = { "/etc/kubernetes/audit/policy.yaml" = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules:\n  - level: Metadata\n" }
     cluster_configuration = {

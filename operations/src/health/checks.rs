@@ -215,16 +215,16 @@ pub const CHECKS: &[Check] = &[
         name: "kubernetes_certificate_expired",
         severity: Failure,
         in_plan: true,
-        meaning: "A [certificate or kubeconfig](kubernetes.md#check-the-nodes) of a Kubernetes \
-                  node has expired.",
+        meaning: "A [certificate or kubeconfig](kubernetes-health.md#check-the-nodes) of a \
+                  Kubernetes node has expired.",
         run: kubernetes::expired,
     },
     Check {
         name: "kubernetes_down",
         severity: Failure,
         in_plan: true,
-        meaning: "Kubernetes [does not work](kubernetes.md#what-healthy-means): it lacks a ready \
-                  API server, its endpoint, its controllers, its scheduler or a ready node.",
+        meaning: "Kubernetes [does not work](kubernetes-health.md#what-healthy-means): it lacks a \
+                  ready API server, its endpoint, its controllers, its scheduler or a ready node.",
         run: node_checks::down,
     },
     Check {
@@ -444,8 +444,8 @@ pub const CHECKS: &[Check] = &[
         name: "kubernetes_certificate_expiring",
         severity: Warning,
         in_plan: true,
-        meaning: "A [certificate or kubeconfig](kubernetes.md#check-the-nodes) of a Kubernetes \
-                  node expires soon.",
+        meaning: "A [certificate or kubeconfig](kubernetes-health.md#check-the-nodes) of a \
+                  Kubernetes node expires soon.",
         run: kubernetes::expiring,
     },
     Check {
@@ -512,7 +512,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "The state lacks the current [keys of the control \
-                  plane](kubernetes.md#keep-the-keys-of-the-control-plane).",
+                  plane](kubernetes-certificates.md#keep-the-keys-of-the-control-plane).",
         run: |view| {
             view.control_planes
                 .iter()

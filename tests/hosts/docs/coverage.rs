@@ -8,7 +8,7 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 18] = [
+const COVERED: [&str; 23] = [
     "adopt-kubernetes.md",
     "adopt.md",
     "backup-and-restore.md",
@@ -19,12 +19,17 @@ const COVERED: [&str; 18] = [
     "etcd-releases.md",
     "external-ca.md",
     "host-inventories.md",
+    "kubernetes-certificates.md",
+    "kubernetes-health.md",
     "kubernetes.md",
     "quick-start.md",
+    "reconfigure-kubernetes.md",
     "recover-deleted-data.md",
     "repair-before-adoption.md",
+    "replace-kubernetes-nodes.md",
     "restart-and-reboot.md",
     "scale-and-replace-members.md",
+    "self-managed-kubernetes.md",
     "upgrade-kubernetes.md",
     "upgrade.md",
 ];

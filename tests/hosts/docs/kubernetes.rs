@@ -187,7 +187,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
     // On a busy machine, a node can miss the 5 seconds that `status` gives it.
     reader.run("export QUORATE_TIMEOUT_SCALE=10");
-    let checked = reader.follow("kubernetes.md#check-the-nodes");
+    let checked = reader.follow("kubernetes-health.md#check-the-nodes");
     reader.run("export QUORATE_TIMEOUT_SCALE=3");
     println!("{checked}");
     assert_contains(&checked, "2 of 2 API servers ready");
@@ -201,7 +201,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     lab::lab(&["off", "h4"]);
     drop(balancer);
     let _balancer = Balancer::before(&["h5", "h7"]);
-    reader.follow("kubernetes.md#replace-a-control-plane-node");
+    reader.follow("replace-kubernetes-nodes.md#replace-a-control-plane-node");
     lab::on("h7", "sysctl -qw net.ipv4.ip_forward=0");
     let refused = reader.run_expecting("quorate plan", 1);
     assert_contains(&refused, "it lacks kubectl");
@@ -248,7 +248,7 @@ mod slow {
             let ignore = ignore_preflight_errors();
             lab::on("h4", &format!("kubeadm init {ignore} {flags}"));
         };
-        reader.follow("kubernetes.md#run-kubeadm-yourself");
+        reader.follow("self-managed-kubernetes.md#run-kubeadm-yourself");
         reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
         init("--config /root/kubeadm.yaml");
         judge::deploy("h4");
@@ -262,7 +262,7 @@ mod slow {
         reader.assert_converged(&THREE);
 
         reader.reinstall(&["h4"]);
-        reader.follow("kubernetes.md#export-the-keys");
+        reader.follow("kubernetes-certificates.md#export-the-keys");
         // As the page says, the add-ons return from etcd.
         init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
         reader.run("kubectl get configmap kept");
@@ -290,18 +290,18 @@ mod slow {
         lab::lab(&["kubernetes", "h6"]);
         judge::deploy("h1");
         let watch = judge::Watch::begin();
-        reader.follow("kubernetes.md#1-adopt-the-stacked-cluster");
+        reader.follow("self-managed-kubernetes.md#1-adopt-the-stacked-cluster");
         reader.run("quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
         let writer = Writer::begin("h6");
-        reader.follow("kubernetes.md#2-add-the-new-members");
+        reader.follow("self-managed-kubernetes.md#2-add-the-new-members");
         tolerate_cgroup_v1(&reader);
         lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
         assert_contains(&reader.run_expecting("quorate plan", 3), "admin.conf");
         lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
         reader.run("quorate apply");
         reader.assert_converged(&["etcd1", "etcd2", "etcd3", "master0", "master1"]);
-        reader.follow_and_apply("kubernetes.md#3-remove-the-stacked-members");
+        reader.follow_and_apply("self-managed-kubernetes.md#3-remove-the-stacked-members");
         reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
         let longest = writer.end();
         assert!(longest.as_secs() < 5, "{longest:?}");
@@ -314,7 +314,7 @@ mod slow {
             );
         }
 
-        let section = "kubernetes.md#add-a-control-plane-node-after-the-migration";
+        let section = "self-managed-kubernetes.md#add-a-control-plane-node-after-the-migration";
         let printed = reader.step(section);
         let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
         let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);

@@ -10,8 +10,8 @@ use crate::kubernetes::wait_for_api_server;
 use crate::offline::assert_same_review;
 use crate::{judge, lab};
 
-const RECONFIGURE: &str = "kubernetes.md#reconfigure-the-control-plane";
-const RENEW: &str = "kubernetes.md#renew-the-certificates-of-kubernetes";
+const RECONFIGURE: &str = "reconfigure-kubernetes.md#reconfigure-the-control-plane";
+const RENEW: &str = "kubernetes-certificates.md#renew-the-certificates-of-kubernetes";
 const NODES: [&str; 2] = ["h4", "h5"];
 const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 
@@ -174,7 +174,7 @@ mod slow {
         drop(balancer);
         let _balancer = Balancer::before(&["h5", "h7"]);
         lab::lab(&["kubernetes", "h7"]);
-        reader.follow_and_apply("kubernetes.md#replace-a-control-plane-node");
+        reader.follow_and_apply("replace-kubernetes-nodes.md#replace-a-control-plane-node");
         watch.end().assert_kept_serving();
         judge::assert_new_pod_works();
         assert_reconfigured(&reader, &["h5", "h7"]);

@@ -210,7 +210,8 @@ fn adopted_config(cluster: &RunningCluster, goal: &Desired) -> Desired {
     }
 }
 
-/// Returns the `import` block from `docs/kubernetes.md` for a control plane without a member.
+/// Returns the `import` block from `docs/self-managed-kubernetes.md` for a control plane without a
+/// member.
 fn import_of_control_plane(name: String) -> String {
     let to = format!("module.etcd.pki_certificate.apiserver_etcd_client[{name:?}]");
     format!("import {{\n to = {to}\n id = \"/etc/kubernetes/pki/apiserver-etcd-client.crt\"\n}}\n")
