@@ -23,12 +23,12 @@ use time::macros::format_description;
 
 use super::directory_owners::{OWNERS_FILE, Owners};
 use super::machine::{Answers, Machine, Stream};
-use super::script::act::{sets_nothing, untouched_before};
+use super::script::act::{sets_nothing, staged_as, untouched_before};
 use super::{error, path};
 
 /// Temporary files that await their rename, by target path, with the directories created for them.
 /// Any that remain are deleted on drop.
-type Staged = HashMap<String, (NamedTempFile, Vec<String>)>;
+type Staged = HashMap<usize, (NamedTempFile, Vec<String>)>;
 
 /// A local directory that stands for a host.
 pub struct Directory {
@@ -242,7 +242,7 @@ impl Directory {
                 };
                 self.check(path, expect, content.sha256())?;
                 let place = self.place(path)?;
-                let (file, made) = staged.remove(path).ok_or_else(|| failed(missing()))?;
+                let (file, made) = staged.remove(&at).ok_or_else(|| failed(missing()))?;
                 file.persist(&place).map_err(|e| failed(e.error))?;
                 sync_dir(&place).map_err(failed)?;
                 self.owners().set(path, owner, group).map_err(failed)?;
@@ -282,10 +282,10 @@ impl Directory {
             if untouched_before(ops, at) {
                 self.check(path, expect, content.sha256())?;
             }
-            let place = self.place(path)?;
+            let place = self.place(&staged_as(path, &ops[..at]))?;
             let made = self.make_parents(&place).map_err(failed)?;
             let file = stage(&place, *mode, (owner, group), content).map_err(failed)?;
-            staged.insert(path.clone(), (file, made));
+            staged.insert(at, (file, made));
         }
         Ok(staged)
     }

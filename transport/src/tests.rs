@@ -409,6 +409,22 @@ async fn writing_over_a_directory_fails() {
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn file_is_written_twice_in_one_round_trip() {
+    for transport in REAL {
+        let root = tempfile::tempdir().unwrap();
+        let first = Expect::Sha256(quorate_engine::digest::sha256_hex(b"first"));
+        let ops = vec![
+            write("/a", 0o644, b"first", Expect::AbsentOrSame),
+            write("/a", 0o644, b"second", first),
+        ];
+        let acted = hosts().act(&host(transport, root.path()), ops).await;
+        assert!(acted.failed.is_none(), "{transport:?} {:?}", acted.failed);
+        assert_eq!(std::fs::read_to_string(root.path().join("a")).unwrap(), "second");
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn links_are_replaced_and_not_followed() {
     for transport in REAL {
         let root = tempfile::tempdir().unwrap();

@@ -171,7 +171,7 @@ impl<'a> Writer<'a> {
         let mut temporary = Vec::new();
         for (at, op) in ops.iter().enumerate().skip(from) {
             let Op::WriteFile { path, mode, owner, group, content, .. } = op else { continue };
-            let staging = self.path(&temp_path(path));
+            let staging = self.path(&temp_path(&staged_as(path, &ops[..at])));
             chain.push(format!(
                 "stage {at} {dir} {staging} {size} {mode:04o} {accounts}",
                 dir = self.directory(path),
@@ -226,7 +226,8 @@ impl<'a> Writer<'a> {
                 format!("validate {line} {} {}", self.path(path), sh::join(args))
             }
             Op::WriteFile { path, .. } => {
-                format!("place {} {}", self.path(&temp_path(path)), self.path(path))
+                let staging = temp_path(&staged_as(path, &ops[..at]));
+                format!("place {} {}", self.path(&staging), self.path(path))
             }
             Op::RemoveFile { path, .. } => format!("remove {}", self.path(path)),
             Op::HideFile { path } => format!("hide {}", self.path(path)),
@@ -302,6 +303,16 @@ fn sync_dirs(dirs: &mut BTreeSet<String>, chain: &mut Vec<String>) {
     if !dirs.is_empty() {
         let words: Vec<_> = std::mem::take(dirs).into_iter().collect();
         chain.push(format!("sync_dirs {}", words.join(" ")));
+    }
+}
+
+/// Returns the path after which the temporary file of a write is named. All files are staged at
+/// once, so it must differ from that of each `earlier` write to the same path.
+pub(crate) fn staged_as(path: &str, earlier: &[Op]) -> String {
+    let writes_it = |op: &&Op| matches!(op, Op::WriteFile { path: other, .. } if other == path);
+    match earlier.iter().filter(writes_it).count() {
+        0 => path.to_owned(),
+        count => format!("{path}.quorate{count}"),
     }
 }
 
