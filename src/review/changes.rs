@@ -293,16 +293,23 @@ fn of_member(
     for step in ca_rotation::steps(old, new, objects) {
         changes.push((RotateCa, step));
     }
-    if is_stacked(old) && !is_stacked(new) {
+    if converts(member) {
         let text = "Convert etcd from kubeadm's static pod to a systemd unit";
         changes.push((Reconfigure, text.to_owned()));
+    } else {
+        changes.extend(version_change(member));
     }
-    changes.extend(version_change(member));
     let has_turn_without_join = !joins(member) && !member.change.member_changes().is_empty();
     if changes.is_empty() && !has_settings && has_turn_without_join {
         changes.push((Reconfigure, "Start etcd with its configured settings".to_owned()));
     }
     changes
+}
+
+/// Returns true if a stacked member gets its unit. It keeps its version.
+pub fn converts(member: &PlannedObject) -> bool {
+    let was_stacked = member.change.before().is_some_and(is_stacked);
+    was_stacked && member.change.after().is_some_and(|after| !is_stacked(after))
 }
 
 /// Returns the old and the new release of a member, if both are known and they differ.

@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
-use quorate_engine::state::{LockedState, State};
+use quorate_engine::state::{LockedState, Origin, State};
 use quorate_providers::kubeadm::{self, recovery};
 use quorate_providers::pki::RenewalWindow;
 use serde_json::Value as Json;
@@ -26,8 +26,9 @@ const THREE_MONTHS: Duration = Duration::days(92);
 #[derive(Default)]
 pub struct Keys {
     cas: BTreeSet<InstanceAddr>,
-    /// The digests of each control plane's key files. Sealing the same keys again keeps them.
-    control_planes: BTreeMap<InstanceAddr, Json>,
+    /// The digests of each control plane's key files and encryption keys. Sealing the same keys
+    /// again keeps them.
+    control_planes: BTreeMap<InstanceAddr, [Json; 2]>,
 }
 
 impl Keys {
@@ -40,7 +41,10 @@ impl Keys {
                 keys.cas.insert(addr.clone());
             }
             if &*addr.block.kind == kubeadm::CLUSTER && !attributes["sealed_keys"].is_null() {
-                keys.control_planes.insert(addr.clone(), attributes["summary"]["files"].clone());
+                let files = attributes["summary"]["files"].clone();
+                let managed = attributes["managed_keys"].as_str().unwrap_or_default();
+                let encryption = managed.parse::<Json>().unwrap_or_default()["sealed"].take();
+                keys.control_planes.insert(addr.clone(), [files, encryption]);
             }
         }
         keys
@@ -90,13 +94,20 @@ pub fn print_next_steps(
         )))?;
         let stored = locked.state().objects.get(addr);
         let cluster = stored.and_then(|stored| stored.value(addr, &quorate_operations::registry()));
-        if let Some(cluster) = cluster.filter(recovery::is_managed) {
+        let is_new = !has_imported_nodes(locked.state());
+        if let Some(cluster) = cluster.filter(|cluster| is_new && recovery::is_managed(cluster)) {
             for line in cni::advice(recovery::pod_subnet(&cluster).as_deref()) {
                 page.line(line)?;
             }
         }
     }
     Ok(())
+}
+
+/// An adopted cluster has its CNI.
+fn has_imported_nodes(state: &State) -> bool {
+    let mut nodes = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "kubeadm_join");
+    nodes.any(|(_, node)| node.origin == Origin::Imported)
 }
 
 /// Says how often to apply. Three months fit only into the renewal window of about a year.
@@ -137,7 +148,11 @@ mod tests {
     #[test]
     fn reminder_follows_only_new_kubernetes_keys() {
         let with = |digest: &str| Keys {
-            control_planes: [("kubeadm_cluster.this".parse().unwrap(), digest.into())].into(),
+            control_planes: [(
+                "kubeadm_cluster.this".parse().unwrap(),
+                [digest.into(), Json::Null],
+            )]
+            .into(),
             ..Keys::default()
         };
         for before in [Keys::default(), with("old")] {

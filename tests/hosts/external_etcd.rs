@@ -11,7 +11,7 @@ use crate::workspace::Workspace;
 use crate::{judge, lab};
 
 /// Runs a lab script and asserts that it succeeds.
-fn script(name: &str, args: &[&str]) {
+pub fn script(name: &str, args: &[&str]) {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab").join(name);
     let output = Command::new(script).args(args).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));

@@ -24,6 +24,7 @@ mod external_etcd;
 mod findings;
 mod firewall;
 mod first_hour;
+mod generated_kubernetes;
 mod golden;
 mod guides;
 mod host_failures;

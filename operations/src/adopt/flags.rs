@@ -18,8 +18,12 @@ const IGNORED: [&str; 2] = ["config-file", "initial-cluster-token"];
 const LISTENERS: [&str; 3] = ["listen-client-urls", METRICS, "listen-peer-urls"];
 const METRICS: &str = "listen-metrics-urls";
 
-/// Returns the module inputs that reproduce the members' flags.
-pub(super) fn inputs(members: &[RunningMember]) -> Vec<(&'static str, Value)> {
+/// kubeadm gives this flag to its pods, also with a prefix. A unit has it only if it is declared.
+const WATCH_PROGRESS: &str = "watch-progress-notify-interval";
+
+/// Returns the module inputs that reproduce the members' flags. If they `are_stacked`, the inputs
+/// are for their future units.
+pub(super) fn inputs(members: &[RunningMember], are_stacked: bool) -> Vec<(&'static str, Value)> {
     let on_loopback = members.iter().all(|member| {
         let urls = member.process.flag("listen-client-urls").unwrap_or_default();
         urls.contains("://127.0.0.1:") || urls.contains("://[::1]:")
@@ -28,6 +32,10 @@ pub(super) fn inputs(members: &[RunningMember]) -> Vec<(&'static str, Value)> {
     let mut by_member: Vec<BTreeMap<String, String>> = Vec::new();
     for member in members {
         let mut flags = extra_flags(member, on_loopback);
+        if are_stacked {
+            let mut running = member.process.flags.clone().into_iter();
+            flags.extend(running.find(|(name, _)| name.ends_with(WATCH_PROGRESS)));
+        }
         // `metrics_urls` can only express URLs that all members share.
         if metrics.is_none()
             && let Some(urls) = custom_metrics_urls(member)

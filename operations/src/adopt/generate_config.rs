@@ -61,7 +61,9 @@ impl RunningCluster {
         if self.runner == Runner::Systemd || self.is_stacked() {
             inputs.push(("restrict_peers", false.into()));
         }
-        inputs.extend(flags::inputs(&self.members).into_iter().chain(self.unit_inputs()));
+        inputs.extend(
+            flags::inputs(&self.members, self.is_stacked()).into_iter().chain(self.unit_inputs()),
+        );
         inputs
     }
 

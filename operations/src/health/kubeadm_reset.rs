@@ -48,11 +48,18 @@ fn is_on_any(member: &MemberHost, hosts: &[Host]) -> bool {
     hosts.iter().any(|host| host.address() == member.host.address())
 }
 
+/// Returns true for an `etcd_service` in the state that is still kubeadm's static pod.
+fn is_stacked(member: &MemberHost) -> bool {
+    let is_service = member.addr.as_ref().is_some_and(|addr| &*addr.block.kind == "etcd_service");
+    is_service && member.manifest.is_some()
+}
+
 fn warning(members: &[MemberHost], node_hosts: &[Host]) -> Option<Diagnostic> {
     let is_exposed = |member: &&MemberHost| {
-        // A static pod on a node is kubeadm's stacked member, which a reset is meant to remove.
-        let is_service = member.manifest.is_none() && !member.is_on_directory_host;
-        is_service && is_on_any(member, node_hosts) && below(&member.data_dir, DATA_DIR).is_some()
+        // Any other static pod on a node belongs to kubeadm, and Quorate has no advice for it.
+        let can_move = member.manifest.is_none() || is_stacked(member);
+        let is_on_node = !member.is_on_directory_host && is_on_any(member, node_hosts);
+        can_move && is_on_node && below(&member.data_dir, DATA_DIR).is_some()
     };
     let names: Vec<&str> = members.iter().filter(is_exposed).map(|member| &*member.name).collect();
     if names.is_empty() {
@@ -63,7 +70,10 @@ fn warning(members: &[MemberHost], node_hosts: &[Host]) -> Option<Diagnostic> {
          data there, on a Kubernetes node: {}.",
         names.join(", ")
     );
-    let help = "Set `data_dir = \"/var/lib/quorate-etcd\"` in the etcd module, and apply. Until \
-                then, do not run that command on these machines.";
+    let first = if members.iter().any(is_stacked) { "Convert them to systemd first. " } else { "" };
+    let help = format!(
+        "{first}Move the data with `data_dir = \"/var/lib/quorate-etcd\"`: see \
+         docs/adopt-kubernetes.md. Until then, do not run that command on these machines."
+    );
     Some(Diagnostic::warning("kubeadm reset would delete etcd data", detail).help(help))
 }

@@ -76,7 +76,6 @@ const MEMBER_ATTRIBUTES: &[&str] = &[
     "override_flags",
     "pod_name",
     "query_with_peer_cert",
-    "stacked",
     "unit_name",
     "unit_settings",
     "version",

@@ -6,7 +6,7 @@ use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
 use super::{Comparison, Setting, text};
-use crate::review::changes::releases;
+use crate::review::changes::{converts, releases};
 use crate::review::schemas::is_member;
 
 /// The members and `etcd_cluster` objects after a plan.
@@ -67,7 +67,7 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
                 .map(|side| text(side?, "kubernetes_version"));
             comparison.is_new() || old != new
         }
-        ("kubeadm_node", "other_api_servers") => true,
+        ("kubeadm_node", "other_api_servers" | "stacked") => true,
         (_, "nodes" | "control_planes") => {
             setting.old.is_none() || setting.new.is_none() || !is_node_address(setting)
         }
@@ -115,6 +115,13 @@ fn is_derived_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
                 |side: &Value| side.attr("revoked_serials").is_some_and(|list| !list.is_null());
             member.is_generated && sides.any(revokes)
         }
+        // The line for the conversion covers these, and the release's files name their source.
+        "stacked" | "keep_existing_config" | "binary_sha256" if converts(member.object) => true,
+        "binary" if converts(member.object) => {
+            let version = member.after().and_then(|after| text(after, "version"));
+            let of_release = version.map(|version| format!("/opt/etcd-v{version}/etcd"));
+            member.is_generated && setting.new_text() == of_release.as_deref()
+        }
         // A package reports its version once it is installed.
         "version" if member.is_new() => setting.new.as_ref().is_some_and(Value::is_unknown),
         // The line for an upgrade covers these, unless more than the version number changes. A new
@@ -140,6 +147,7 @@ fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool 
         ("host_file", "source" | "sha256") => true,
         // The snapshot job and the members have the same values.
         ("etcd_cluster", "snapshots" | "snapshots_s3") | ("pki_crl", _) => true,
+        ("etcd_cluster", "ca_file" | "cert_file" | "key_file") => true,
         ("kubeadm_external_etcd", "member_settings") | ("pki_certificate", "address") => true,
         // Each `kubeadm_join` shows its own.
         ("kubeadm_cluster", "node_registration") => true,

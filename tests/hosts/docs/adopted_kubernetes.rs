@@ -87,7 +87,7 @@ fn adoption_restarts_nothing(cluster: &mut SharedCluster) {
     assert_contains(&kubeadm_config(), "audit-policy-file");
     assert_contains(&kubeadm_config(), "local:");
     lab::on("h1", "systemctl start etcd-snapshot.service");
-    assert_contains(&cluster.workspace.run(&["status"]).out, "kubeadm reset");
+    assert_contains(&cluster.reader.run("quorate status"), "kubeadm reset");
     assert_converged(cluster);
 }
 
@@ -184,9 +184,9 @@ fn conversion_resumes_after_each_kill(cluster: &mut SharedCluster) {
 }
 
 fn data_is_moved(cluster: &mut SharedCluster) {
-    assert_contains(&cluster.workspace.run(&["status"]).out, "kubeadm reset");
+    assert_contains(&cluster.reader.run("quorate status"), "kubeadm reset");
     println!("{}", while_serving(|| cluster.reader.follow(MOVE_DATA)));
-    assert!(!cluster.workspace.run(&["status"]).out.contains("kubeadm reset"));
+    assert!(!cluster.reader.run("quorate status").contains("kubeadm reset"));
     lab::on("h1", "rm /etc/kubernetes/pki/etcd/ca.key");
     assert_converted(cluster);
 }

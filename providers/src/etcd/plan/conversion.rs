@@ -104,6 +104,8 @@ fn dropped_flags(stacked: &Value, converted: &Value) -> Option<Diagnostic> {
     let mut flags = Kubelet.known_flags(stacked)?;
     flags.retain(|name, value| !lint::is_owned(name) && next.get(name) != Some(value));
     flags.retain(|name, _| !name.ends_with("-urls"));
+    // A unit has the same check, under its older name.
+    flags.retain(|_, value| value != "InitialCorruptCheck=true");
     if flags.is_empty() {
         return None;
     }

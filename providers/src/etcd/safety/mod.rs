@@ -42,10 +42,11 @@ use crate::kubeadm::untried_settings;
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 9] = [
+const INVARIANTS: [Invariant; 10] = [
     one_cluster::check,
     one_cluster::check_dropped,
     one_cluster::check_control_plane,
+    stacked::check_removal,
     in_use::check_files,
     handshakes::check,
     revocation::check,
@@ -70,7 +71,7 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
             None => findings.extend(warnings::all(model)),
         }
     }
-    findings.extend(models.iter().filter_map(stacked::check));
+    findings.extend(models.iter().filter_map(stacked::check_set_up));
     findings.extend(kubernetes_upgrade::check(plan, &models));
     findings.extend(untried_settings::check(plan));
     findings.extend(host_files::check(plan));

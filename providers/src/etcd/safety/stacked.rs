@@ -1,43 +1,42 @@
 //! No control plane node is set up or taken down while its kubelet runs a stacked member.
-//!
-//! `kubeadm init` and `kubeadm join` would create a member that no plan has checked, and the removal
-//! of a node stops its kubelet before the member has left the cluster.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::value::Value;
 
-use super::model::{Affected, Model, removes_file};
+use super::model::{Affected, Model};
 use crate::advice::CONVERT;
 use crate::attrs;
 use crate::etcd::runner::stacked::is_stacked;
-use crate::kubeadm::{API_SERVER_MANIFEST, sets_up_node};
+use crate::kubeadm::sets_up_node;
 
-pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
+/// `kubeadm init` and `kubeadm join` would create a member that no plan has checked.
+pub(super) fn check_set_up(model: &Model<'_>) -> Option<Diagnostic> {
+    let is_set_up = |member: &&Affected<'_>| {
+        let stacked = member.object.after.filter(|object| is_stacked(object));
+        let Some(host) = stacked.and_then(|object| attrs::host(object).ok()) else { return false };
+        let mut steps = model.plan.objects.iter().flat_map(|object| object.steps());
+        steps.any(|(_, step)| sets_up_node(step) && step.host.as_ref() == Some(&host))
+    };
+    model.members().find(is_set_up).map(|member| refusal("set up", &member.name))
+}
+
+/// The node's API server has no other member to use while it is drained, and its kubelet would stop
+/// before the member has left. A node that is lost has neither problem.
+pub(super) fn check_removal(model: &Model<'_>) -> Option<Diagnostic> {
     // `destroy` takes everything down.
     if !model.remains() {
         return None;
     }
-    model.members().find_map(|member| {
-        let verb = node_change(model, member)?;
-        let detail = format!(
-            "Quorate cannot {verb} the control plane node {} while kubeadm runs etcd. Nothing was \
-             changed.",
-            member.name
-        );
-        Some(Diagnostic::error("Stacked etcd must be converted", detail).help(CONVERT))
-    })
+    let mut removed = model.members().filter(|member| member.object.after.is_none());
+    let running = removed.find(|member| {
+        member.is_running == Some(true) && member.object.before.is_some_and(is_stacked)
+    });
+    running.map(|member| refusal("remove", &member.name))
 }
 
-fn node_change(model: &Model<'_>, member: &Affected<'_>) -> Option<&'static str> {
-    let stacked_host =
-        |object: Option<&Value>| attrs::host(object.filter(|it| is_stacked(it))?).ok();
-    if let Some(host) = stacked_host(member.object.after) {
-        let mut steps = model.plan.objects.iter().flat_map(|object| object.steps());
-        if steps.any(|(_, step)| sets_up_node(step) && step.host.as_ref() == Some(&host)) {
-            return Some("set up");
-        }
-    }
-    let host = stacked_host(member.object.before)?;
-    let is_removed = model.on(&host).iter().any(|object| removes_file(object, API_SERVER_MANIFEST));
-    is_removed.then_some("remove")
+fn refusal(verb: &str, node: &str) -> Diagnostic {
+    let detail = format!(
+        "Quorate cannot {verb} the control plane node {node} while kubeadm runs etcd. Nothing was \
+         changed."
+    );
+    Diagnostic::error("Stacked etcd must be converted", detail).help(CONVERT)
 }

@@ -21,6 +21,7 @@ use crate::adopt::objects;
 use crate::adopted::{fake_host, imports};
 use crate::control_plane::read;
 use crate::fixture::Fixture;
+use crate::latency::Latency;
 use crate::restore_command::Session;
 use crate::{Bench, text};
 
@@ -82,6 +83,7 @@ impl Stacked {
           hosts              = data.host.fake
           kubernetes_version = "1.34.1"
           key_algorithm      = "ECDSA-P256"
+          listen_on_loopback = true
           manage_kubelet     = false
         }"#;
         for name in names {
@@ -147,7 +149,7 @@ impl Stacked {
               source         = "builtin:etcd-systemd"
               members        = local.machines
               hosts          = data.host.fake
-              etcd_version   = "3.6.5"
+              etcd_version   = "3.6.4"
               key_algorithm  = "ECDSA-P256"
               restrict_peers = false
               {ca}
@@ -336,7 +338,7 @@ async fn whatever_needs_the_conversion_is_refused_with_its_edit() {
     let stacked = Stacked::adopted().await;
     let with = |input: &str| stacked.config(&THREE, &format!("{STACKED}\n{input}"));
     for hcl in [
-        with("").replace("3.6.5", "3.6.17"),
+        with("").replace("3.6.4", "3.6.17"),
         with("extra_args = { snapshot-count = \"5\" }"),
         with("data_dir = \"/srv/etcd\""),
         with("certificate_authorities = [\"etcd-ca\", \"next\"]"),
@@ -350,7 +352,7 @@ async fn whatever_needs_the_conversion_is_refused_with_its_edit() {
         assert_fails(stacked.cluster.apply(&hcl).await, &["remove `stacked = true`"]);
     }
     for (hcl, edit) in [
-        (stacked.config(&THREE, "").replace("3.6.5", "3.6.17"), "Set `etcd_version = \"3.6.5\"`"),
+        (stacked.config(&THREE, "").replace("3.6.4", "3.6.17"), "Set `etcd_version = \"3.6.4\"`"),
         (stacked.config(&THREE, "data_dir = \"/srv/etcd\""), "Keep `data_dir`"),
     ] {
         assert_fails(stacked.cluster.apply(&hcl).await, &[edit]);
@@ -403,8 +405,11 @@ async fn conversion_is_resumed_after_a_kill_at_every_step() {
     for delay in [Duration::ZERO, Duration::from_secs(2)] {
         let mut due = 1;
         loop {
-            let stacked = Stacked::adopted().await;
-            let (cluster, hcl) = (&stacked.cluster, stacked.config(&THREE, ""));
+            let mut stacked = Stacked::adopted().await;
+            stacked.cluster.bench.latency =
+                Latency { pause: Duration::from_secs(2), seed: Some(1) };
+            let cluster = &stacked.cluster;
+            let hcl = stacked.config(&THREE, "");
             let killed = async {
                 cluster.until(|| cluster.steps_on_three() >= due).await;
                 sleep(delay).await;
