@@ -6,6 +6,20 @@ variable "etcd" {
     condition     = try(length(setsubtract(["endpoints", "ca", "ca_certificate_pem"], keys(var.etcd))) == 0, false)
     error_message = "Pass the whole etcd module: etcd = module.etcd."
   }
+  # A variable depends on whatever its validations read. On the other inputs, these would make the
+  # hosts and the downloads wait for etcd.
+  validation {
+    condition     = try(length(var.etcd.kubernetes_nodes.stacked) == 0 || toset(keys(var.nodes)) == toset(var.etcd.kubernetes_nodes.stacked), true)
+    error_message = "With stacked etcd, the nodes must be the members. To add a node, first convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
+  }
+  validation {
+    condition     = try(length(var.etcd.kubernetes_nodes.stacked) == 0 || var.kubernetes_version == null, true)
+    error_message = "With kubernetes_version, Quorate installs and upgrades Kubernetes, which it cannot do while kubeadm runs etcd. First convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
+  }
+  validation {
+    condition     = try(length(setsubtract(keys(var.nodes), var.etcd.kubernetes_nodes.control_planes)) == length(var.nodes), true)
+    error_message = "A node cannot also be in `control_planes` of the etcd module, which is for API servers that another tool owns. See docs/adopt-kubernetes.md, \"Move from control_planes to the module\"."
+  }
 }
 
 variable "nodes" {
@@ -19,14 +33,6 @@ variable "nodes" {
   validation {
     condition     = alltrue([for name in keys(var.nodes) : can(regex("^[a-z0-9]([a-z0-9.-]*[a-z0-9])?$", name))])
     error_message = "A node name may contain only lowercase letters, digits, '-' and '.'."
-  }
-  validation {
-    condition     = !local.stacked || toset(keys(var.nodes)) == toset(try(var.etcd.kubernetes_nodes.stacked, []))
-    error_message = "With stacked etcd, the nodes must be the members. To add a node, first convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
-  }
-  validation {
-    condition     = length(setsubtract(keys(var.nodes), try(var.etcd.kubernetes_nodes.control_planes, []))) == length(var.nodes)
-    error_message = "A node cannot also be in `control_planes` of the etcd module, which is for API servers that another tool owns. See docs/adopt-kubernetes.md, \"Move from control_planes to the module\"."
   }
 }
 
@@ -88,10 +94,6 @@ variable "kubernetes_version" {
   validation {
     condition     = var.kubernetes_version == null ? true : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
     error_message = "kubernetes_version must be an exact release, such as 1.34.3."
-  }
-  validation {
-    condition     = var.kubernetes_version == null || !local.stacked
-    error_message = "Quorate cannot install or upgrade Kubernetes while kubeadm runs etcd. First convert the members to systemd: remove `stacked = true` from the etcd module, and apply."
   }
 }
 
