@@ -265,6 +265,10 @@ mod slow {
         reader.follow("kubernetes-certificates.md#export-the-keys");
         // As the page says, the add-ons return from etcd.
         init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
+        lab::on(
+            "h4",
+            "kubeadm init phase upload-config kubeadm --config /etc/kubernetes/pki/kubeadm.yaml",
+        );
         reader.run("kubectl get configmap kept");
         judge::assert_new_pod_works();
         reader.assert_converged(&THREE);
