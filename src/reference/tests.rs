@@ -65,7 +65,7 @@ fn etcd_modules_differ_only_in_the_listed_inputs_and_outputs() {
          extra_envs unit_settings user settings_file \
          ca_file cert_file key_file member_certificates peer_cert_file peer_key_file peer_ca_file \
          peer_certificate_authorities adopted_peer_ca peer_ca_certificate_pem peer_ca_chain_pem \
-         peer_ca_private_key_pem peer_ca_sign_command control_planes"
+         peer_ca_private_key_pem peer_ca_sign_command stacked control_planes"
     );
     assert_eq!(
         only_in(&pod[0], &systemd[0]),

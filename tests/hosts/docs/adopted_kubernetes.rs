@@ -6,12 +6,13 @@ use std::path::Path;
 use super::reader::assert_contains;
 use super::running_apply::{Apply, unwrapped};
 use super::shared_cluster::SharedCluster;
-use crate::kubernetes::until;
+use crate::kubernetes::{until, wait_for_api_server};
 use crate::{judge, lab};
 
 const IMPORT: &str = "adopt-kubernetes.md#import-the-cluster";
 const CONVERT: &str = "adopt-kubernetes.md#convert-stacked-etcd";
 const MOVE_DATA: &str = "adopt-kubernetes.md#move-the-data-out-of-kubeadms-reach";
+const MOVE_ONLY_COPY: &str = "adopt-kubernetes.md#move-the-data-of-a-single-member";
 const TAKE_OVER: &str = "adopt-kubernetes.md#take-over-upgrades-and-new-machines";
 const ENDPOINT: &str = "adopt-kubernetes.md#give-a-single-node-an-endpoint";
 
@@ -185,6 +186,10 @@ fn conversion_resumes_after_each_kill(cluster: &mut SharedCluster) {
 
 fn data_is_moved(cluster: &mut SharedCluster) {
     assert_contains(&cluster.reader.run("quorate status"), "kubeadm reset");
+    if hosts().len() == 1 {
+        cluster.reader.follow(MOVE_ONLY_COPY);
+        wait_for_api_server("h1");
+    }
     println!("{}", while_serving(|| cluster.reader.follow(MOVE_DATA)));
     assert!(!cluster.reader.run("quorate status").contains("kubeadm reset"));
     lab::on("h1", "rm /etc/kubernetes/pki/etcd/ca.key");
@@ -313,6 +318,7 @@ mod slow {
                 ("setting", setting_and_renewal_keep_the_stacked_etcd),
                 ("restore", stacked_members_are_restored),
                 ("conversion", conversion_resumes_after_each_kill),
+                ("data", data_is_moved),
                 ("endpoint", single_node_gets_an_endpoint),
             ],
         );
