@@ -6,7 +6,8 @@
 use std::cmp::Reverse;
 
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::world::{Host, Query, Reply};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::world::{Host, Query, Reply, WorldError};
 use quorate_providers::etcd::spec::data_dir;
 use quorate_providers::etcd::topology::exchange::ask_one;
 
@@ -22,7 +23,12 @@ impl<O: Operator> Restoring<'_, O> {
     pub(super) async fn newest_database(&mut self, members: &[&KnownMember]) -> Option<Snapshot> {
         let mut databases = Vec::new();
         for member in members {
-            for path in self.database_paths(member).await {
+            let mut paths = vec![data_dir::database(&member.data_dir)];
+            match self.other_databases(member).await {
+                Ok(others) => paths.extend(others),
+                Err(_) => self.diagnostics.push(not_searched(member)),
+            }
+            for path in paths {
                 databases.extend(self.operator.inspect(&member.host, &path).await);
             }
         }
@@ -30,29 +36,29 @@ impl<O: Operator> Restoring<'_, O> {
         databases.into_iter().min_by_key(|database| Reverse(database.revision))
     }
 
-    /// Returns a member's own database, those that it has received from a leader but not installed,
-    /// and those that earlier changes have set aside.
-    async fn database_paths(&self, member: &KnownMember) -> Vec<String> {
+    /// Returns the databases that a member has received from a leader but not installed, and those
+    /// that earlier changes have set aside.
+    async fn other_databases(&self, member: &KnownMember) -> Result<Vec<String>, WorldError> {
         let KnownMember { host, data_dir, .. } = member;
-        let mut paths = vec![data_dir::database(data_dir)];
+        let mut paths = Vec::new();
         let snap_dir = format!("{data_dir}/member/snap");
-        for name in self.names_in(host, &snap_dir).await {
+        for name in self.names_in(host, &snap_dir).await? {
             if name.ends_with(".snap.db") {
                 paths.push(format!("{snap_dir}/{name}"));
             }
         }
-        for name in self.names_in(host, data_dir).await {
+        for name in self.names_in(host, data_dir).await? {
             if name.starts_with("member-") {
                 paths.push(format!("{data_dir}/{name}/snap/db"));
             }
         }
-        paths
+        Ok(paths)
     }
 
-    async fn names_in(&self, host: &Host, directory: &str) -> Vec<String> {
-        match ask_one(&*self.run.world, host, Query::Names { path: directory.to_owned() }).await {
-            Ok(Reply::Names(names)) => names,
-            _ => Vec::new(),
+    async fn names_in(&self, host: &Host, directory: &str) -> Result<Vec<String>, WorldError> {
+        match ask_one(&*self.run.world, host, Query::Names { path: directory.to_owned() }).await? {
+            Reply::Names(names) => Ok(names),
+            _ => Ok(Vec::new()),
         }
     }
 
@@ -71,4 +77,10 @@ impl<O: Operator> Restoring<'_, O> {
             Quorate::Restore.with(name.clone())
         )
     }
+}
+
+fn not_searched(KnownMember { host, data_dir, .. }: &KnownMember) -> Diagnostic {
+    let detail =
+        format!("{data_dir} on {host} could not be listed, and may still have a database.");
+    Diagnostic::warning("Host was not searched for data", detail)
 }
