@@ -90,8 +90,7 @@ mod slow {
         assert!(!warnings.contains(DECLINED), "{warnings}");
         import(&workspace, &["h1", "h2", "h3", "h4", "h5"]);
 
-        let setting = "cluster_configuration = { scheduler = { extraArgs = { v = \"2\" } } }";
-        workspace.edit("skip_phases", &format!("{setting}\nskip_phases"));
+        workspace.edit("dns = {", "scheduler = { extraArgs = { v = \"2\" } }\ndns = {");
         workspace.run(&APPLY).expect_exit(0);
         for node in ["h4", "h5"] {
             lab::on(node, "grep -a -e --v=2 /proc/$(pidof kube-scheduler)/cmdline");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, Severity};
-use quorate_engine::plan::{Action, Plan};
+use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::state::State;
 
 use super::configuration::Files;
@@ -71,7 +71,7 @@ pub fn run(context: &mut Context, written: Files, managed: Option<Files>) -> Res
              Kubernetes in the state, and may update kubeadm's ConfigMaps.",
         )?;
     } else {
-        let detail = format!("Besides the imports, it would:{}", changes(&first));
+        let detail = format!("Besides the imports, it would:{}", changes(first.objects.iter()));
         let warning = Diagnostic::warning("The first apply changes hosts", detail);
         context.diagnostics.push(warning.help(help!("Review them with \"{}\".", Quorate::Plan)));
     }
@@ -90,7 +90,12 @@ fn preview_management(context: &mut Context, first: &Plan, managed: Files) -> Re
             let new = second.warnings.iter().filter(|warning| {
                 first.warnings.iter().all(|known| known.detail != warning.detail)
             });
-            ("Full management changes the hosts", changes(&second) + &details(new))
+            let is_done_first = |object: &&PlannedObject| {
+                let mut changed = first.objects.iter().filter(|it| !it.change.steps().is_empty());
+                changed.any(|earlier| earlier.addr == object.addr)
+            };
+            let later = second.objects.iter().filter(|object| !is_done_first(object));
+            ("Full management changes the hosts", changes(later) + &details(new))
         }
         Err(Stop::Reported(_)) => {
             let errors = found.iter().filter(|found| found.severity == Severity::Error);
@@ -116,9 +121,9 @@ fn plan(context: &mut Context, files: Files) -> Result<Plan, Stop> {
 }
 
 /// Lists each kind of change with its hosts, one per line.
-fn changes(plan: &Plan) -> String {
+fn changes<'p>(objects: impl Iterator<Item = &'p PlannedObject>) -> String {
     let mut rows: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for object in &plan.objects {
+    for object in objects {
         let steps = object.change.steps();
         let Some(host) = steps.iter().find_map(|step| step.host.as_ref()) else { continue };
         let verb = match object.change.action() {

@@ -78,6 +78,13 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         return Ok(Planned::held_back(request, rule));
     }
     let mut planned = Planned::new(case.unchanged(), Vec::new());
+    // After a move from `control_planes`, the settings are declared, and other ones are drift.
+    if case.runs_kubeadm()
+        && let Some(mut summary) = Captured::of(prior).summary()
+        && summary.settings.take().is_some()
+    {
+        planned.after = attrs::with(&planned.after, [Captured::summary(summary)]);
+    }
     if let Some(error) = case.foreign_node() {
         // Its keys must not be captured, and no node must join through it.
         if case.runs_kubeadm() {
@@ -195,6 +202,10 @@ impl Case<'_> {
     /// Deletes the control plane nodes that the configuration no longer lists.
     /// `machines/removal.rs` adds their drains.
     fn delete_removed_nodes(&self, via: &Host) -> Vec<Step> {
+        // The keys of `control_planes` name hosts, and need not be the names of their Nodes.
+        if !is_managed(self.prior) {
+            return Vec::new();
+        }
         let stored = ControlPlaneAttrs::of(self.prior).nodes().unwrap_or_default();
         let removed = stored.keys().filter(|name| !self.wanted.nodes.contains_key(*name));
         removed.map(|name| node::delete(via, name)).collect()
