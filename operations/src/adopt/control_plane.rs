@@ -204,8 +204,8 @@ impl AdoptedControlPlane {
             let paths: Vec<String> =
                 unmanaged_files.iter().map(|path| format!("{path:?}")).collect();
             let detail = format!("A new control plane node will not get these:{}", rows(&paths));
-            let help =
-                "Declare each as a `host_file`, with an `import` block for each node that has it.";
+            let help = "Declare those that it needs as a `host_file`, and import them. Move any \
+                        copy of a manifest out of its directory, because the kubelet runs it too.";
             warnings.push(Diagnostic::warning("Some files are not adopted", detail).help(help));
         }
         if !self.running.has_endpoint {

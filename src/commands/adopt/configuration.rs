@@ -193,10 +193,15 @@ fn authority(cluster: &RunningCluster, ca: &TrustedCa, user: Option<&str>) -> (S
     let inputs = format!(
         "{name}_certificate_pem = file(\"{file}.crt\")\n{chain}{name}_private_key_pem = var.{name}_key\n"
     );
+    let without_key = if cluster.is_stacked() {
+        "Renewals and the conversion need it. Keep it on the node until the state has it."
+    } else {
+        "If the key is lost, rotate the CA: see docs/certificates.md."
+    };
     let variable = format!(
         r#"# Set this for one apply. The key is then stored in the state, encrypted:
 #   QUORATE_VAR_{name}_key="$({command})" quorate apply
-# If the key is lost, rotate the CA: see docs/certificates.md.
+# {without_key}
 variable "{name}_key" {{
 type = string
 default = null

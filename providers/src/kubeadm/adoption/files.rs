@@ -62,8 +62,8 @@ impl AdoptedFile {
         let has_public_kind = PUBLIC_KINDS.iter().any(|kind| document["kind"] == *kind);
         // Only the first document was parsed, and a key can hide in a comment.
         let has_more = text.contains("\n---") || text.contains("PRIVATE KEY");
-        let is_public = has_public_kind || has_only_certificates(&text);
-        if is_public && !has_more { AdoptedFile::Public(text) } else { AdoptedFile::Captured }
+        let is_public = (has_public_kind && !has_more) || has_only_certificates(&text);
+        if is_public { AdoptedFile::Public(text) } else { AdoptedFile::Captured }
     }
 
     /// Returns the content for the module's `files`.

@@ -8,7 +8,7 @@ mod files;
 mod nodes;
 mod settings;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
@@ -49,7 +49,7 @@ pub struct RunningControlPlane {
     /// Why each of the other workers is left out, as `NAME: REASON`.
     pub unlisted_workers: Vec<String>,
     /// The files on the nodes that a new node would need, and will not get.
-    pub unmanaged_files: Vec<String>,
+    pub unmanaged_files: BTreeSet<String>,
 }
 
 /// Why a control plane cannot be adopted. Each reason is a clause, and most begin with a node.
@@ -73,7 +73,8 @@ pub async fn discover(
     let is_stacked = check_etcd(look, &nodes, endpoints).await?;
     let about_reference = |why: String| vec![format!("{}: {why}", reference.name)];
     let mut draft = draft_of(look, reference).await.map_err(about_reference)?;
-    let mut unmanaged_files = other_static_pods(look, &reference.host).await;
+    let pods = join_all(nodes.iter().map(|node| other_static_pods(look, &node.host))).await;
+    let mut unmanaged_files: BTreeSet<String> = pods.into_iter().flatten().collect();
     unmanaged_files
         .extend(files::add(look, &reference.host, &mut draft).await.map_err(about_reference)?);
     let declared = draft.declared().map_err(|why| vec![why])?;

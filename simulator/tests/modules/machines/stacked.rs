@@ -366,6 +366,7 @@ async fn conversion_keeps_the_cluster_and_leads_to_replacements() {
     let before = stacked.cluster.simulation.clusters();
     let planned = stacked.cluster.bench.apply(&stacked.config(&THREE, "")).await;
     assert_eq!(planned.api_downtime, NONE);
+    assert_eq!(planned.disruptions.len(), 3, "each API server restarts once");
     assert_ne!(planned.safeguards, Default::default());
     stacked.assert_converged(&stacked.config(&THREE, "")).await;
     stacked.assert_converted(&THREE);
