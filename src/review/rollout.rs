@@ -121,6 +121,8 @@ pub fn no_downtime(turns: &[Turn]) -> &'static str {
 /// two voting members.
 pub fn downtime(rollout: &Rollout) -> Option<String> {
     let mut names: Vec<&str> = Vec::new();
+    // Members may have come or gone by then.
+    let mut voters = 0;
     for Stage { change, after, .. } in &rollout.stages {
         if change.kind != MemberChangeKind::Restart {
             continue;
@@ -133,16 +135,17 @@ pub fn downtime(rollout: &Rollout) -> Option<String> {
             && member.has_leader
         {
             names.push(&member.name);
+            voters = voters.max(after.voters());
         }
     }
     if names.is_empty() {
         return None;
     }
     // Without the name, such clusters share one line in a pull request comment.
-    if rollout.before.voters() == 1 {
+    if voters == 1 {
         return Some("Unavailable while the only voting member restarts".to_owned());
     }
-    let voters = count(rollout.before.voters(), "voting member");
+    let voters = count(voters, "voting member");
     let names = names.join(" or ");
     Some(format!("The cluster has {voters}, so it is unavailable while {names} restarts"))
 }
