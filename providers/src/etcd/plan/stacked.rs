@@ -1,8 +1,8 @@
 //! Plans a member that stays one of kubeadm's static pods.
 //!
 //! kubeadm owns its manifest, so Quorate changes and repairs nothing in it. That leaves one layout
-//! for everything else, to which [`super::conversion`] leads. Only a restore starts such a pod anew,
-//! because an incident is no time for a conversion.
+//! for everything else, to which [`super::conversion`] leads. Only a restore starts such a pod
+//! anew, because an incident is no time for a conversion.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{PlanRequest, Planned, Refusal};

@@ -1,8 +1,8 @@
 //! Derives the inputs of the `control-plane` module from a running kubeadm cluster. Read-only.
 //!
 //! The files of one node say what is declared, because people edit manifests and forget the
-//! ConfigMaps. Every node's kubeadm then generates its files from that, as in a plan. Whatever still
-//! differs is something that the module cannot express, so no list of such things is needed.
+//! ConfigMaps. Every node's kubeadm then generates its files from that, as in a plan. Whatever
+//! still differs is something that the module cannot express, so no list of such things is needed.
 
 mod files;
 mod nodes;

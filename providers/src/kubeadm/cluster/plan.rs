@@ -265,7 +265,7 @@ impl Case<'_> {
         Err(Refusal::of(Names::<DeclaredAttrs>::control_plane_files, error))
     }
 
-    /// Warns in the plan that adds a node to a cluster whose endpoint is the address of its only one.
+    /// Warns if the plan adds a node while the endpoint is the address of the only node.
     fn endpoint_warning(&self) -> Option<Diagnostic> {
         let recorded = ControlPlaneAttrs::of(self.prior).nodes()?;
         let [(name, only)] = recorded.iter().collect::<Vec<_>>()[..] else { return None };
