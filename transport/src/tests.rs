@@ -97,6 +97,27 @@ const REAL: [Transport; 2] = [Transport::Directory, Transport::Local];
 
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn directory_is_set_aside_once_its_process_has_exited() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = root.path().join("var/lib/etcd/member");
+    std::fs::create_dir_all(&directory).unwrap();
+    let database = std::fs::File::create(directory.join("db")).unwrap();
+    database.lock().unwrap();
+    let exit = async {
+        tokio::time::sleep(std::time::Duration::from_secs(2)).await;
+        assert!(directory.exists(), "it was renamed while it was in use");
+        database.unlock().unwrap();
+    };
+
+    let (hosts, host) = (hosts(), host(Transport::Local, root.path()));
+    let set_aside = Op::SetAside { path: "/var/lib/etcd/member".into(), what: String::new() };
+    let (acted, ()) = tokio::join!(hosts.act(&host, vec![set_aside]), exit);
+    assert!(acted.failed.is_none(), "{:?}", acted.failed);
+    assert!(!directory.exists());
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn written_files_are_read_back() {
     for transport in ALL {
         let root = tempfile::tempdir().unwrap();

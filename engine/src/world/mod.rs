@@ -647,7 +647,7 @@ pub enum Op {
         what: String,
     },
     /// Renames a directory with a timestamp suffix and sets its mode to 0700. A missing directory
-    /// is not an error. A directory that contains a locked file is in use and is not renamed.
+    /// is not an error. A directory with a file that stays locked is in use and is not renamed.
     SetAside {
         /// The absolute path.
         path: String,

@@ -207,17 +207,23 @@ tree() {
         try at "$1" rm -rf --
     fi
 }
-# Fails if a file is locked: a running etcd locks its database, however it was started.
+locked_files() {
+    command -v flock >/dev/null || return 0
+    find "$1" -type f ! -exec sh -c 'flock -n 0 <"$0"' {} \; -print 2>&1
+}
+# Fails if a file stays locked: a running etcd locks its database, however it was started. It waits
+# because the kubelet finishes starting a container whose manifest is gone, and only then stops it.
 set_aside() {
     [ -e "$1" ] || return 0
-    e=
-    if command -v flock >/dev/null; then
-        e=$(find "$1" -type f ! -exec sh -c 'flock -n 0 <"$0"' {} \; -print 2>&1)
-    fi
-    if [ -n "$e" ]; then
-        fail x "A process is using the directory: $e"
-        return 1
-    fi
+    tries=$((15 * SCALE))
+    while e=$(locked_files "$1"); [ -n "$e" ]; do
+        if [ "$tries" = 0 ]; then
+            fail x "A process is using the directory: $e"
+            return 1
+        fi
+        tries=$((tries - 1))
+        sleep 1
+    done
     q=$1-$(date -u +%Y%m%dT%H%M%SZ)
     try at "$q" rename "$1" && { [ -L "$q" ] || try pinned "$q" /. chmod 0700 --; }
 }
