@@ -17,7 +17,7 @@ use crate::etcd::runner::Runner;
 use crate::etcd::runner::stacked::{Stacked, is_stacked};
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::systemd::{self, Systemd};
-use crate::etcd::spec::member::{self, Pod};
+use crate::etcd::spec::member::{self, Inputs, Pod};
 use crate::etcd::spec::version::{EtcdRelease, release_in};
 use crate::host::{files, keep_existing};
 
@@ -98,7 +98,12 @@ fn changed_setting(request: &PlanRequest<'_>, prior: &Value) -> Option<&'static 
 
 fn needs_conversion(attr: &'static str, change: &str) -> Refusal {
     let detail = format!("Quorate cannot {change} while kubeadm runs etcd. Nothing was changed.");
-    Refusal::of(attr, Diagnostic::error("Stacked etcd must be converted", detail).help(CONVERT))
+    let mut help = CONVERT.to_owned();
+    // A lost key is the usual reason for a rotation, and the conversion needs that key.
+    if attr == Names::<Inputs>::trusted_cas {
+        help += " If the CA key is lost, follow \"Recover before the conversion\" there instead.";
+    }
+    Refusal::of(attr, Diagnostic::error("Stacked etcd must be converted", detail).help(help))
 }
 
 fn cannot_go_back(why: &str) -> Refusal {

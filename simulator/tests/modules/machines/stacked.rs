@@ -354,6 +354,7 @@ async fn whatever_needs_the_conversion_is_refused_with_its_edit() {
     for (hcl, edit) in [
         (stacked.config(&THREE, "").replace("3.6.4", "3.6.17"), "Set `etcd_version = \"3.6.4\"`"),
         (stacked.config(&THREE, "data_dir = \"/srv/etcd\""), "Keep `data_dir`"),
+        (with("certificate_authorities = [\"etcd-ca\", \"next\"]"), "If the CA key is lost"),
     ] {
         assert_fails(stacked.cluster.apply(&hcl).await, &[edit]);
     }
