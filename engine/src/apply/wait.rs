@@ -20,8 +20,9 @@ use crate::world::{
     Act, Ask, FailureEffect, Look, Op, Query, Reply, Retry, Step, WorldError, join_all,
 };
 
-/// The interval between polls.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The bounds of [`WaitState::poll_interval`].
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between polls that repeat a change.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between log queries, which are more expensive for a host than other queries.
@@ -76,6 +77,12 @@ impl WaitState {
             advice: None,
             unreachable_since: None,
         }
+    }
+
+    /// Each poll starts processes on a host, which compete with the program that is starting there.
+    /// So a long wait polls less often, and ends at most a tenth later for it.
+    fn poll_interval(&self) -> Duration {
+        (self.begun.elapsed() / 10).clamp(MIN_POLL_INTERVAL, MAX_POLL_INTERVAL)
     }
 }
 
@@ -197,7 +204,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         loop {
             let (call_error, mut pause) = match self.retry() {
                 Some(retry) => (self.call(&retry.call).await, RETRY_INTERVAL),
-                None => (None, POLL_INTERVAL),
+                None => (None, state.poll_interval()),
             };
             let polled = poll(self.world, asks, &mut state).await;
             let progress = last_progress.borrow().clone();
