@@ -33,10 +33,9 @@ class Advice:
 class Advisor:
     """Follows the advice during one operation, which may edit the configuration or wipe a host."""
 
-    def __init__(self, cluster: Cluster, intent: Intent, previous: Configuration):
+    def __init__(self, cluster: Cluster, intent: Intent):
         self._cluster = cluster
         self._intent = intent
-        self._previous = previous
         # The configuration of the operation's first command.
         self._attempted = cluster.configuration.copy()
         # What the operator wants once the first change is finished.
@@ -113,8 +112,8 @@ class Advisor:
                 if not self._postpone_later_change():
                     return None
             case "wipe":
-                hosts = self._previous.members | self._attempted.members | configuration.members
-                lab.reinstall([hosts[step["host"]]])
+                (host,) = [host for host in lab.HOSTS if host.address == step["host"]]
+                self._cluster.reinstall([host])
             case "apply_first" if step["argument"] == "certificate_authorities":
                 configuration.authorities = step["value"]
             case "intermediate_version":

@@ -8,7 +8,7 @@ from certificates import ClientCertificate
 from configuration import Configuration
 from quorate import Observer, Run, Workspace
 from runners import Runner
-from workload import Workload
+from workload import KEY_PREFIX, EtcdWriters, Workload, Write
 
 
 class SetupError(Exception):
@@ -21,7 +21,8 @@ class Snapshot:
 
     # How `quorate restore` names it.
     source: str
-    version: str
+    # The configuration at that time.
+    configuration: Configuration
     # It contains every write that was acknowledged before this time.
     requested: float
 
@@ -29,11 +30,10 @@ class Snapshot:
 class Cluster:
     """A cluster under load. It lives until the run ends or an operation reaches a dead end."""
 
-    def __init__(self, runner: Runner, workspace: Workspace, version: str, max_seconds: float):
-        """Creates three members on new hosts, and starts the writers. Raises SetupError."""
+    def __init__(self, runner: Runner, workspace: Workspace, configuration: Configuration):
         self.runner = runner
         self.workspace = workspace
-        self.configuration = Configuration(version)
+        self.configuration = configuration
         self.client = etcd.Client(runner)
         self.snapshots: list[Snapshot] = []
         self.certificates: list[ClientCertificate] = []
@@ -41,26 +41,28 @@ class Cluster:
         self.absent_keys: set[str] = set()
         # How many of the workload's writes earlier operations have judged.
         self.judged_writes = 0
+        # The cluster ID at the end of the last operation.
+        self.id: str | None = None
+        self.workload: Workload
 
-        lab.reinstall(lab.HOSTS)
-        workspace.clear()
+    def create(self, max_seconds: float) -> None:
+        """Creates three members in a new lab, and starts the writers. Raises SetupError."""
+        lab.up()
+        self.reinstall(lab.HOSTS)
+        self.workspace.clear()
         self.run_or_fail(["init"])
         self.run_or_fail(["apply"])
         self.issue_certificate()
-        # The cluster ID at the end of the last operation.
-        self.id = self.serving_id()
-        if self.id is None:
-            raise SetupError("no member of the new cluster is healthy")
-        self.workload = Workload(self.client, max_seconds)
+        self._remember_id()
+        self.workload = EtcdWriters(self.client, max_seconds)
+
+    def reinstall(self, hosts: list[lab.Host]) -> None:
+        """Replaces hosts by new machines with the same addresses."""
+        lab.reinstall(hosts)
 
     def run(self, arguments: list[str], observer: Observer | None = None) -> Run:
         """Runs Quorate with the current configuration."""
-        fixed_inputs = {
-            "source": self.runner.module,
-            "wait_timeout": self.runner.wait_timeout,
-            **self.runner.inputs(),
-        }
-        self.workspace.write_module(fixed_inputs | self.configuration.inputs())
+        self._configure()
         return self.workspace.run(arguments, observer)
 
     def run_or_fail(self, arguments: list[str]) -> None:
@@ -72,6 +74,10 @@ class Cluster:
         """Returns the configured hosts that answer no linearizable read in time."""
         return self.client.unhealthy(self.configuration.hosts, patience)
 
+    def wait_for(self, host: lab.Host) -> None:
+        """Gives a host that is back the time to start."""
+        self.client.unhealthy([host], self.runner.start_seconds)
+
     def serving_id(self) -> str | None:
         """Returns the cluster ID of the first healthy member, if there is one."""
         for host in self.configuration.hosts:
@@ -81,20 +87,34 @@ class Cluster:
                 continue
         return None
 
-    def stored_revisions(self, prefix: str) -> tuple[etcd.Header, dict[str, int]] | None:
-        """Reads the revision of each key with a prefix. Asks each member up to three times."""
+    def missing(self, writes: list[Write]) -> list[Write] | None:
+        """Returns the writes that the cluster does not have, or None if it cannot be read."""
         for host in self.configuration.hosts * 3:
             try:
-                return self.client.revisions(host, prefix)
+                revisions = self.client.revisions(host, KEY_PREFIX)
             except OSError:
                 continue
+            return [write for write in writes if revisions.get(write.key) != write.revision]
         return None
 
     def snapshot_from_now(self, source: str) -> Snapshot:
         """Describes a snapshot that is about to be saved."""
-        return Snapshot(source, self.configuration.version, time.monotonic())
+        return Snapshot(source, self.configuration.copy(), time.monotonic())
 
     def issue_certificate(self) -> None:
         name = f"app{len(self.certificates)}"
         self.run_or_fail(["cert", "issue", name])
         self.certificates.append(ClientCertificate.read(self.workspace.directory / name))
+
+    def _configure(self) -> None:
+        fixed_inputs = {
+            "source": self.runner.module,
+            "wait_timeout": self.runner.wait_timeout,
+            **self.runner.inputs(),
+        }
+        self.workspace.write_module(fixed_inputs | self.configuration.inputs())
+
+    def _remember_id(self) -> None:
+        self.id = self.serving_id()
+        if self.id is None:
+            raise SetupError("no member of the new cluster is healthy")

@@ -71,6 +71,11 @@ class Configuration:
     def hosts(self) -> list[Host]:
         return sorted(self.members.values())
 
+    @property
+    def machines(self) -> dict[str, Host]:
+        """All configured hosts, by name."""
+        return self.members
+
     def copy(self) -> "Configuration":
         return copy.deepcopy(self)
 

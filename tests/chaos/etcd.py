@@ -91,12 +91,12 @@ class Client:
                 return hosts
             time.sleep(1)
 
-    def revisions(self, host: Host, prefix: str) -> tuple[Header, dict[str, int]]:
+    def revisions(self, host: Host, prefix: str) -> dict[str, int]:
         """Returns the revision at which each key with a prefix was last written."""
         keys_only = {8: True}
         response = self._call(host, "KV/Range", _with_prefix(prefix) | keys_only, timeout=30)
         pairs = response.messages(2)
-        return Header.of(response), {pair.text(1): pair.integer(3) for pair in pairs}
+        return {pair.text(1): pair.integer(3) for pair in pairs}
 
     def count(self, host: Host, prefix: str, revision: int) -> tuple[Header, int]:
         """Returns how many keys with a prefix the member has at a revision."""

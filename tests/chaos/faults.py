@@ -15,10 +15,10 @@ import etcd
 import lab
 from lab import Host
 from report import Report
-from runners import DATA_DIRECTORY
+from runners import data_directory
 
 # A step that a command has started, such as "  m1: write /etc/etcd/ca.crt".
-STEP = re.compile(r"  (?P<member>m\d)\b")
+STEP = re.compile(r"  (?P<member>[mw]\d)\b")
 
 
 @dataclass(frozen=True)
@@ -72,7 +72,7 @@ def start_ssh(host: Host) -> None:
 def delete_data(host: Host) -> None:
     # A running etcd would write new files, or exit and restart, during the deletion.
     host.signal("etcd", signal.SIGSTOP)
-    shutil.rmtree(host.path(DATA_DIRECTORY) / "member", ignore_errors=True)
+    shutil.rmtree(data_directory(host) / "member", ignore_errors=True)
     host.signal("etcd", signal.SIGKILL)
 
 
@@ -202,6 +202,8 @@ class Injection:
             candidates = [self._members[member_of_step], *candidates]
         for host in candidates:
             if not host.is_on():
+                continue
+            if self.name == "data_loss" and not data_directory(host).exists():
                 continue
             # No tool could keep the writes of a restored member that has no peer yet.
             if self.name == "data_loss" and self._is_only_voter(host):

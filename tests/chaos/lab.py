@@ -19,6 +19,14 @@ NETWORK_NAMESPACE = f"/run/netns/{NAME}-sw"
 OPERATOR_ADDRESS = "10.77.0.1"
 # Runs the rest of a command line inside the lab's network.
 IN_NETWORK = ("nsenter", f"--net={NETWORK_NAMESPACE}")
+# What the lab's scripts expect from `lab env`.
+ENVIRONMENT = os.environ | {
+    "LAB": NAME,
+    "LAB_HARDENED": "0",
+    "LAB_DIR": str(DIRECTORY),
+    "LAB_NETNS": NETWORK_NAMESPACE,
+    "LAB_SSH_CONFIG": str(DIRECTORY / "ssh_config"),
+}
 
 # Unpacking takes a fraction of the time of `apt-get install`, and a run reinstalls many hosts.
 INSTALL_NFTABLES = """
@@ -48,7 +56,7 @@ def execute(*command, timeout=180) -> Result:
     try:
         done = subprocess.run(
             [str(word) for word in command],
-            env={**os.environ, "LAB": NAME, "LAB_HARDENED": "0"},
+            env=ENVIRONMENT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
@@ -61,17 +69,20 @@ def execute(*command, timeout=180) -> Result:
     return Result(done.returncode, done.stdout)
 
 
-def control(*arguments, timeout=300) -> None:
-    """Runs a subcommand of tests/lab/lab. Raises LabError if it fails."""
-    result = execute(SCRIPTS / "lab", *arguments, timeout=timeout)
+def run_script(script: str, *arguments, timeout=300) -> None:
+    """Runs a script in tests/lab. Raises LabError if it fails."""
+    result = execute(SCRIPTS / script, *arguments, timeout=timeout)
     if result.status != 0:
-        raise LabError(f"lab {' '.join(map(str, arguments))} failed:\n{result.output}")
+        raise LabError(f"{script} {' '.join(map(str, arguments))} failed:\n{result.output}")
+
+
+control = functools.partial(run_script, "lab")
 
 
 @functools.cache
-def artifact(script: str) -> Path:
+def artifact(script: str, *arguments: str) -> Path:
     """Returns what a script of the lab builds, such as `mirror`. Builds it if it is not cached."""
-    done = subprocess.run([SCRIPTS / script], stdout=subprocess.PIPE, text=True)
+    done = subprocess.run([SCRIPTS / script, *arguments], stdout=subprocess.PIPE, text=True)
     if done.returncode != 0:
         raise LabError(f"tests/lab/{script} failed")
     return Path(done.stdout.strip())
@@ -127,11 +138,11 @@ class Host:
                 os.kill(pid, signal_number)
 
     def logs(self) -> str:
-        """Returns the recent logs of etcd and the kubelet, also if the host is off."""
-        units = ("-u", "etcd", "-u", "kubelet", "-u", "etcd-snapshot")
+        """Returns the recent logs of etcd and Kubernetes, also if the host is off."""
+        units = ("-u", "etcd", "-u", "kubelet", "-u", "containerd", "-u", "etcd-snapshot")
         format_options = ("-q", "-o", "short-precise", "-n", 1500)
         text = execute(SCRIPTS / "lab", "journal", self, *units, *format_options).output
-        for pod_log in sorted(self.path("/var/log/pods").glob("*/etcd/*.log")):
+        for pod_log in sorted(self.path("/var/log/pods").glob("kube-system_*/*/*.log")):
             last_lines = _read_if_present(pod_log).splitlines()[-1500:]
             text += f"\n==== {pod_log}\n" + "\n".join(last_lines)
         return text

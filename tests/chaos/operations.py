@@ -65,14 +65,19 @@ def set_bad_flag(cluster: Cluster, _rng: Random) -> Intent:
     return Intent(["apply"], "a flag that passes the lint, but makes etcd exit", must_fail=True)
 
 
-def replace_dead_member(cluster: Cluster, rng: Random) -> Intent | None:
-    previous_hosts = set(cluster.configuration.hosts)
-    description = changes.replace_member(cluster, rng)
-    if description is None:
-        return None
-    (dead_host,) = previous_hosts - set(cluster.configuration.hosts)
-    dead_host.power_off()
-    return Intent(["apply"], f"{description}, which is off", dead_host=dead_host)
+def after_loss(replacement: Callable[[Cluster, Random], str | None]):
+    """Returns an operation that powers off the host which a change replaces, and applies it."""
+
+    def prepare(cluster: Cluster, rng: Random) -> Intent | None:
+        previous_hosts = set(cluster.configuration.hosts)
+        description = replacement(cluster, rng)
+        if description is None:
+            return None
+        (dead_host,) = previous_hosts - set(cluster.configuration.hosts)
+        dead_host.power_off()
+        return Intent(["apply"], f"{description}, which is off", dead_host=dead_host)
+
+    return prepare
 
 
 def rebuild_member(cluster: Cluster, rng: Random) -> Intent:
@@ -120,7 +125,7 @@ def restore_local_file(cluster: Cluster, rng: Random) -> Intent:
     usable = [
         snapshot
         for snapshot in cluster.snapshots
-        if current[1] - minor(snapshot.version)[1] in (0, 1)
+        if current[1] - minor(snapshot.configuration.version)[1] in (0, 1)
     ]
     if usable and rng.random() < 0.4:
         snapshot = rng.choice(usable)
@@ -154,7 +159,7 @@ def restore_from_survivors(cluster: Cluster, rng: Random) -> Intent:
     lost_hosts = [cluster.configuration.members[name] for name in lost_names]
     for host in lost_hosts:
         host.power_off()
-    lab.reinstall(lost_hosts)
+    cluster.reinstall(lost_hosts)
     arguments = ["restore", f"-exclude-survivor={','.join(lost_names)}"]
     return Intent(arguments, f"{lost_hosts} are new machines")
 
@@ -168,7 +173,11 @@ OPERATIONS = {
         applying(changes.replace_member), weight=3, steps=70, visits_all_members=False
     ),
     "replace_dead": Operation(
-        replace_dead_member, weight=2, steps=55, visits_all_members=False, tolerates_data_loss=False
+        after_loss(changes.replace_member),
+        weight=2,
+        steps=55,
+        visits_all_members=False,
+        tolerates_data_loss=False,
     ),
     "rebuild": Operation(rebuild_member, weight=2, steps=28, visits_all_members=False),
     "renew": Operation(renew_certificates, weight=2, steps=20),
@@ -190,17 +199,8 @@ OPERATIONS = {
 }
 
 
-def choose(cluster: Cluster, rng: Random) -> str:
-    """Returns the name of a random operation."""
-    # Five members are slower, and leave no host for a replacement.
-    if len(cluster.configuration.members) == len(lab.HOSTS) and rng.random() < 0.6:
-        return "scale"
-    weights = [operation.weight for operation in OPERATIONS.values()]
-    return rng.choices(list(OPERATIONS), weights)[0]
-
-
 def _restore(snapshot: Snapshot) -> Intent:
-    description = f"{snapshot.source}, saved by etcd {snapshot.version}"
+    description = f"{snapshot.source}, saved by etcd {snapshot.configuration.version}"
     return Intent(["restore", snapshot.source], description, restores=snapshot)
 
 

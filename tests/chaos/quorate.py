@@ -104,7 +104,7 @@ class Workspace:
         arguments = [command, *options]
 
         transcript = self._report.new_transcript(command)
-        configuration = (self.directory / "main.hcl").read_text()
+        configuration = "".join(file.read_text() for file in self.directory.glob("main.hcl"))
         transcript.write_text(f"{configuration}\n$ quorate {shlex.join(arguments)}\n")
 
         started = time.monotonic()

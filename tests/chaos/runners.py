@@ -8,8 +8,6 @@ import lab
 from configuration import Configuration
 from lab import Host
 
-DATA_DIRECTORY = "/var/lib/etcd"
-
 
 class Runner(ABC):
     """One of Quorate's etcd modules, and what it should leave on a host."""
@@ -127,12 +125,18 @@ class StaticPods(Runner):
             yield "has no bootstrap guard"
 
 
+def data_directory(host: Host) -> Path:
+    """Returns where a host's etcd data is on this machine. `init` moves it on a Kubernetes node."""
+    of_node = host.path("/var/lib/quorate-etcd")
+    return of_node if of_node.exists() else host.path("/var/lib/etcd")
+
+
 def has_data(host: Host) -> bool:
     """Returns true if the host has a write-ahead log with entries.
 
     A member that starts without its data can leave a log that has only 256 bytes of metadata.
     """
-    for path in host.path(DATA_DIRECTORY).glob("member/wal/*.wal"):
+    for path in data_directory(host).glob("member/wal/*.wal"):
         with path.open("rb") as file:
             if any(file.read(4096)[256:]):
                 return True

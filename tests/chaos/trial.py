@@ -4,23 +4,21 @@ import json
 import shutil
 import signal
 import time
+from abc import ABC, abstractmethod
+from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-import changes
 import faults
 import history
-import inspection
 import lab
-import operations
 from advice import Advice, Advisor
 from cluster import Cluster, SetupError
 from faults import NO_FAULT, Injection
-from operations import OPERATIONS, Intent
+from operations import Intent, Operation
 from quorate import Run
 from report import Anomaly, Record, Report
-from runners import DATA_DIRECTORY
-from workload import KEY_PREFIX
+from runners import data_directory
 
 # Success, refusal, external failure and interruption (docs/reference/errors.md), and our SIGKILL.
 EXPECTED_STATUSES = (0, 1, 3, 4, -signal.SIGKILL)
@@ -42,8 +40,14 @@ class Choice:
     fault: str | None = None
 
 
-class Trial:
+class Trial(ABC):
     """Runs one operation on a healthy cluster, and records it in the report."""
+
+    operations: dict[str, Operation]
+    advisor: type[Advisor]
+    # What an operator may change on top of an operation that has failed.
+    second_changes: list[Callable[[Cluster, Random], str | None]]
+    second_changes_with_a_host_off: list[Callable[[Cluster, Random], str | None]]
 
     def __init__(self, cluster: Cluster, number: int, rng: Random, report: Report):
         self._cluster = cluster
@@ -87,18 +91,21 @@ class Trial:
     def _prepare(self, name: str | None) -> None:
         intent = None
         while intent is None:
-            self._record.operation = name or operations.choose(self._cluster, self._rng)
-            intent = OPERATIONS[self._record.operation].prepare(self._cluster, self._rng)
+            self._record.operation = name or self._choose_operation()
+            intent = self.operations[self._record.operation].prepare(self._cluster, self._rng)
             if name and intent is None:
                 self._report.log(f"{name} is not possible now, so the seed chooses")
                 name = None
         self._intent = intent
         self._dead_host = intent.dead_host
-        self._advisor = Advisor(self._cluster, intent, self._previous)
+        self._advisor = self.advisor(self._cluster, intent)
         self._report.log(
             f"Operation {self._record.number}, {self._record.operation}: {intent.description} "
             f"({len(self._previous.members)} members, etcd {self._previous.version})"
         )
+
+    def _choose_operation(self) -> str:
+        return self._pick({name: operation.weight for name, operation in self.operations.items()})
 
     def _attempt(self, fault_name: str | None) -> list[str] | None:
         """Runs the operation under its faults. Returns the next command, if one is needed."""
@@ -119,7 +126,7 @@ class Trial:
 
     def _run_first_command(self, fault_name: str) -> Run:
         """Runs the command, and perhaps retries it while the fault lasts. Returns the last run."""
-        operation = OPERATIONS[self._record.operation]
+        operation = self.operations[self._record.operation]
         if fault_name == "data_loss" and not operation.tolerates_data_loss:
             fault_name = "kill"
         injection = self._injection(fault_name, operation.steps, operation.visits_all_members)
@@ -127,7 +134,7 @@ class Trial:
 
         if self._intent.must_fail:
             if run.succeeded:
-                self._anomaly("false success", f"{run.name} applied a flag that makes etcd exit")
+                self._anomaly("false success", f"{run.name} applied a setting that cannot work")
         elif injection.fired_at is None:
             gap = self._cluster.workload.longest_gap(run.started, run.ended)
             self._record.write_gap_seconds = round(gap, 1)
@@ -162,7 +169,9 @@ class Trial:
             if self._dead_host:
                 self._boot_dead_host()
         else:
-            possible = changes.WITH_A_HOST_OFF if self._dead_host else changes.ALL
+            possible = self.second_changes
+            if self._dead_host:
+                possible = self.second_changes_with_a_host_off
             description = None
             while description is None:
                 description = self._rng.choice(possible)(self._cluster, self._rng)
@@ -231,7 +240,7 @@ class Trial:
     # Commands and faults
 
     def _injection(self, fault_name: str, steps: int, visits_all_members=True) -> Injection:
-        members = self._previous.members | self._cluster.configuration.members
+        members = self._previous.machines | self._cluster.configuration.machines
         if visits_all_members:
             steps = steps * len(members) // 3
         steps = round(steps * self._cluster.runner.step_ratio)
@@ -273,7 +282,7 @@ class Trial:
             return
         self._hosts_changed = True
         if injection.name != "data_loss":
-            self._cluster.client.unhealthy([injection.host], self._cluster.runner.start_seconds)
+            self._cluster.wait_for(injection.host)
 
     def _boot_dead_host(self) -> None:
         self._report.log(f"  {self._dead_host} returns with its data")
@@ -291,13 +300,9 @@ class Trial:
 
     # The verdict
 
+    @abstractmethod
     def _judge_cluster(self) -> None:
-        configuration = self._cluster.configuration
-        snapshot_hosts = configuration.hosts
-        if configuration.snapshot_job == self._previous.snapshot_job:
-            snapshot_hosts = [self._rng.choice(configuration.hosts)]
-        for difference in inspection.differences(self._cluster, snapshot_hosts):
-            self._anomaly("differs from the configuration", difference)
+        """Reports whatever is wrong with the converged cluster, apart from its writes."""
 
     def _judge_writes(self) -> None:
         cluster = self._cluster
@@ -311,21 +316,17 @@ class Trial:
             self._anomaly(anomaly.kind, anomaly.detail)
         cluster.judged_writes = len(writes)
 
-        stored = cluster.stored_revisions(KEY_PREFIX)
-        if stored is None:
-            self._anomaly("unreadable", "no member returned the keys")
+        missing = cluster.missing(writes)
+        cluster_id = cluster.serving_id()
+        if missing is None or cluster_id is None:
+            self._anomaly("unreadable", "the cluster did not return what was written")
             return
-        header, revisions = stored
-        missing = [
-            write
-            for write in writes
-            if revisions.get(write.key) != write.revision and write.key not in cluster.absent_keys
-        ]
+        missing = [write for write in missing if write.key not in cluster.absent_keys]
         snapshot = self._intent.restores
         period = history.Period(
             started=self._started,
             previous_cluster_id=cluster.id,
-            cluster_id=header.cluster_id,
+            cluster_id=cluster_id,
             restore_ran=any(run.command == "restore" for run in self._runs),
             snapshot_requested=snapshot.requested if snapshot else None,
         )
@@ -336,7 +337,7 @@ class Trial:
         self._record.lost_writes = len(verdict.lost)
 
         cluster.absent_keys.update(write.key for write in missing)
-        cluster.id = header.cluster_id
+        cluster.id = cluster_id
         self._report.log(
             f"  Judged after {time.monotonic() - self._started:.0f} s: "
             f"{self._record.acknowledged_writes} new writes, {len(verdict.discarded)} discarded"
@@ -363,5 +364,5 @@ class Trial:
             self._boot_dead_host()
         # The documentation advises this for data that was set aside. It would fill the disks.
         for host in self._cluster.configuration.hosts:
-            for directory in host.path(DATA_DIRECTORY).glob("member-*"):
+            for directory in data_directory(host).glob("member-*"):
                 shutil.rmtree(directory)

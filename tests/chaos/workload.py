@@ -1,7 +1,9 @@
 """Clients that write unique keys throughout a run, and remember every acknowledgment."""
+import functools
 import itertools
 import threading
 import time
+from collections.abc import Callable
 from dataclasses import dataclass
 
 import etcd
@@ -18,7 +20,8 @@ class Write:
     """A write that a member acknowledged. Times are those of time.monotonic()."""
 
     key: str
-    host: Host
+    # None if it went through a load balancer.
+    host: Host | None
     started: float
     acknowledged: float
     cluster_id: str
@@ -26,29 +29,22 @@ class Write:
 
 
 class Workload:
-    """One writer for each host of the lab.
+    """Clients that run in threads, and the writes that they have recorded."""
 
-    Hosts without a member have a writer too, because a removed member or an old cluster that
-    still accepts writes is the worst thing that can happen.
-    """
-
-    def __init__(self, client: etcd.Client, max_seconds: float):
-        """Starts the writers. They end after `max_seconds` unless they are stopped earlier."""
-        self._client = client
+    def __init__(self, clients: list[Callable[[], None]], max_seconds: float):
+        """Starts the clients. They end after `max_seconds` unless they are stopped earlier."""
         self._deadline = time.monotonic() + max_seconds
         self._stopped = threading.Event()
         self._lock = threading.Lock()
         self._writes: list[Write] = []
-        self._writers = [
-            threading.Thread(target=self._write_to, args=(host,), daemon=True) for host in HOSTS
-        ]
-        for writer in self._writers:
-            writer.start()
+        self._threads = [threading.Thread(target=client, daemon=True) for client in clients]
+        for thread in self._threads:
+            thread.start()
 
     def stop(self) -> None:
         self._stopped.set()
-        for writer in self._writers:
-            writer.join()
+        for thread in self._threads:
+            thread.join()
 
     def writes(self) -> list[Write]:
         """Returns the writes so far, in the order of their acknowledgments."""
@@ -62,6 +58,24 @@ class Workload:
 
     def _is_over(self) -> bool:
         return self._stopped.is_set() or time.monotonic() >= self._deadline
+
+    def _record(self, key: str, host: Host | None, started: float, header: etcd.Header) -> None:
+        # Reading the clock under the lock keeps the list sorted.
+        with self._lock:
+            now = time.monotonic()
+            self._writes.append(Write(key, host, started, now, header.cluster_id, header.revision))
+
+
+class EtcdWriters(Workload):
+    """One writer for each host of the lab.
+
+    Hosts without a member have a writer too, because a removed member or an old cluster that
+    still accepts writes is the worst thing that can happen.
+    """
+
+    def __init__(self, client: etcd.Client, max_seconds: float):
+        self._client = client
+        super().__init__([functools.partial(self._write_to, host) for host in HOSTS], max_seconds)
 
     def _write_to(self, host: Host) -> None:
         # A write that failed may still take effect, so no key is tried twice.
@@ -77,9 +91,3 @@ class Workload:
                         self._stopped.wait(PAUSE)
             except OSError:
                 self._stopped.wait(PAUSE_AFTER_FAILURE)
-
-    def _record(self, key: str, host: Host, started: float, header: etcd.Header) -> None:
-        # Reading the clock under the lock keeps the list sorted.
-        with self._lock:
-            now = time.monotonic()
-            self._writes.append(Write(key, host, started, now, header.cluster_id, header.revision))

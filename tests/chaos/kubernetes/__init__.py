@@ -1,0 +1,1 @@
+"""What `--kubernetes` adds: the README's cluster, its operations and its judge."""

@@ -1,0 +1,186 @@
+"""What the operator of a Kubernetes cluster sets out to do.
+
+The functions follow the conventions of the etcd modules `changes` and `operations`.
+"""
+import dataclasses
+from random import Random
+
+import changes
+import lab
+import operations
+from cluster import SetupError
+from configuration import MEMBER_NAMES
+from kubernetes import kubectl
+from kubernetes.cluster import KubernetesCluster
+from kubernetes.configuration import NEW_RELEASE
+from operations import Intent, Operation, after_loss, applying
+
+# For each component, a flag that is safe at any value from 100 to 250.
+HARMLESS_FLAGS = {
+    "kube-apiserver": "max-requests-inflight",
+    "kube-controller-manager": "kube-api-burst",
+    "kube-scheduler": "kube-api-burst",
+}
+# For each component, a flag that makes it exit with the value "nonsense".
+FATAL_FLAGS = {
+    "kube-apiserver": "enable-admission-plugins",
+    "kube-controller-manager": "controllers",
+    "kube-scheduler": "tls-min-version",
+}
+
+
+def setting(cluster: KubernetesCluster, rng: Random) -> str:
+    component = rng.choice([*HARMLESS_FLAGS, "kubelet"])
+    value = rng.randint(100, 250)
+    if component == "kubelet":
+        cluster.configuration.kubelet["maxPods"] = value
+        return f"maxPods = {value}"
+    cluster.configuration.component_flags[component][HARMLESS_FLAGS[component]] = str(value)
+    return f"{component} --{HARMLESS_FLAGS[component]}={value}"
+
+
+def bad_setting(cluster: KubernetesCluster, rng: Random) -> Intent:
+    component = rng.choice([*FATAL_FLAGS, "kubelet"])
+    if component == "kubelet":
+        cluster.configuration.kubelet["cpuManagerPolicy"] = "nonsense"
+    else:
+        cluster.configuration.component_flags[component][FATAL_FLAGS[component]] = "nonsense"
+    return Intent(["apply"], f"a setting that makes {component} exit", must_fail=True)
+
+
+def renew(cluster: KubernetesCluster, rng: Random) -> Intent:
+    names = _some(cluster.configuration.names, rng)
+    nodes = [f'module.kubernetes.kubeadm_node.control_plane["{name}"]' for name in names]
+    return Intent(["apply", *(f"-replace={node}" for node in nodes)], ", ".join(names))
+
+
+def rotate_key(cluster: KubernetesCluster, rng: Random) -> str:
+    """Takes the next of the three steps of docs/encrypt-secrets.md."""
+    configuration = cluster.configuration
+    encrypting, *others = configuration.encryption_keys
+    if not others:
+        # The number in the name tells the later steps which key is the new one.
+        configuration.encryption_keys.append(f"key{_generation(encrypting) + rng.randint(1, 9)}")
+    elif _generation(encrypting) < _generation(others[0]):
+        configuration.encryption_keys.reverse()
+    else:
+        _rewrite_secrets()
+        configuration.encryption_keys = [encrypting]
+    return f"encryption_keys = {configuration.encryption_keys}"
+
+
+def upgrade(cluster: KubernetesCluster, _rng: Random) -> str | None:
+    if cluster.configuration.release == NEW_RELEASE:
+        return None
+    cluster.configuration.release = NEW_RELEASE
+    cluster.run_or_fail(["init"])
+    return f"Kubernetes {NEW_RELEASE}"
+
+
+def reboot(cluster: KubernetesCluster, rng: Random) -> Intent:
+    names = _some(sorted(cluster.configuration.machines), rng)
+    return Intent(["reboot", *names], ", ".join(names))
+
+
+def replace_machine(cluster: KubernetesCluster, rng: Random) -> str | None:
+    members = cluster.configuration.members
+    host = _fresh_machine(cluster, rng)
+    if host is None:
+        return None
+    new_name = rng.choice([name for name in MEMBER_NAMES if name not in members])
+    old_name = rng.choice(cluster.configuration.names)
+    old_host = members.pop(old_name)
+    members[new_name] = host
+    return f"{new_name} on {host} replaces {old_name} on {old_host}"
+
+
+def reinstall_machine(cluster: KubernetesCluster, rng: Random) -> Intent:
+    name, host = rng.choice(sorted(cluster.configuration.machines.items()))
+    cluster.reinstall([host])
+    return Intent(["apply"], f"{name} on {host}")
+
+
+def worker(cluster: KubernetesCluster, rng: Random) -> str | None:
+    """Adds a worker, or removes it."""
+    workers = cluster.configuration.workers
+    if workers:
+        name, host = workers.popitem()
+        return f"{name} on {host} leaves"
+    host = _fresh_machine(cluster, rng)
+    if host is None:
+        return None
+    name = rng.choice(["w1", "w2"])
+    workers[name] = host
+    return f"{name} on {host} joins"
+
+
+def rebuild(cluster: KubernetesCluster, rng: Random) -> Intent:
+    """Restores onto new machines. With a snapshot from before the upgrade, that is its rollback."""
+    configuration = cluster.configuration
+    intent = operations.restore_local_file(cluster, rng)
+    lost_hosts = configuration.hosts
+    release = intent.restores.configuration.release
+    if release != configuration.release:
+        configuration.release = release
+        lost_hosts += configuration.workers.values()
+        cluster.snapshots = [intent.restores]
+        cluster.run_or_fail(["init"])
+    for host in lost_hosts:
+        host.power_off()
+    cluster.reinstall(lost_hosts)
+    return dataclasses.replace(intent, description=f"{intent.description}, as {release}")
+
+
+OPERATIONS = {
+    "setting": Operation(applying(setting), weight=4, steps=40),
+    "bad_setting": Operation(bad_setting, weight=2, steps=15),
+    "renew": Operation(renew, weight=2, steps=20),
+    "rotate_key": Operation(applying(rotate_key), weight=4, steps=40),
+    "upgrade": Operation(applying(upgrade), weight=2, steps=120),
+    "reboot": Operation(reboot, weight=2.5, steps=12),
+    "replace": Operation(applying(replace_machine), weight=2, steps=130, visits_all_members=False),
+    "replace_dead": Operation(
+        after_loss(replace_machine),
+        weight=1.5,
+        steps=120,
+        visits_all_members=False,
+        tolerates_data_loss=False,
+    ),
+    "reinstall": Operation(
+        reinstall_machine, weight=1.5, steps=80, visits_all_members=False, tolerates_data_loss=False
+    ),
+    "worker": Operation(applying(worker), weight=3, steps=25, visits_all_members=False),
+    "etcd_flag": Operation(applying(changes.flag), weight=1.5, steps=28, visits_all_members=False),
+    "etcd_version": Operation(
+        applying(changes.version), weight=1.5, steps=70, visits_all_members=False
+    ),
+    "etcd_ca": Operation(applying(changes.rotate_ca), weight=2, steps=40, visits_all_members=False),
+    "snapshot": Operation(operations.save_snapshot, weight=1, steps=1, visits_all_members=False),
+    "restore": Operation(operations.restore_local_file, weight=2, steps=100),
+    "rebuild": Operation(rebuild, weight=1.5, steps=250, tolerates_data_loss=False),
+}
+
+
+def _some(names: list[str], rng: Random) -> list[str]:
+    return sorted(rng.sample(names, rng.randint(1, len(names))))
+
+
+def _generation(key: str) -> int:
+    return int(key.removeprefix("key"))
+
+
+def _rewrite_secrets() -> None:
+    try:
+        secrets = kubectl.run("get", "secrets", "-A", "-o", "json")
+        kubectl.run("replace", "--validate=false", "-f", "-", stdin=secrets)
+    except OSError as error:
+        raise SetupError(f"cannot rewrite the Secrets: {error}") from error
+
+
+def _fresh_machine(cluster: KubernetesCluster, rng: Random) -> lab.Host | None:
+    spare_hosts = [host for host in lab.HOSTS if not host.is_on()]
+    if not spare_hosts:
+        return None
+    host = rng.choice(spare_hosts)
+    cluster.reinstall([host])
+    return host
