@@ -23,7 +23,7 @@ use super::restored_data::{STAGING_DIR, remove, restore_dir};
 const NOTICE_AFTER: Duration = Duration::from_secs(3);
 const KILL_TIMEOUT: Duration = Duration::from_secs(30);
 
-async fn survey_member(
+pub(super) async fn survey_member(
     member: &KnownMember,
     look: &dyn Look,
 ) -> Result<SurveyedMember, WorldError> {

@@ -14,7 +14,7 @@ use quorate_providers::etcd::runner::{self, Binaries};
 use quorate_providers::host::files::{self, WantedFile};
 use quorate_providers::host::steps;
 
-use super::members::{data_owner, set_data_aside};
+use super::members::{data_owner, set_data_aside, survey_member};
 use super::{KnownMember, SurveyedMember};
 use crate::backup::snapshot_file::Snapshot;
 
@@ -230,10 +230,13 @@ impl<'a> RestoredData<'a> {
             return Ok(Some(Progress { is_swapped: false, has_data }));
         }
         // The swap moves the data out of the directory that was built, and leaves that empty.
-        if exists(built_dir) && *built_data == Reply::Absent && exists(current_data) {
-            return Ok(Some(Progress { is_swapped: true, has_data: true }));
+        let is_swapped = exists(built_dir) && *built_data == Reply::Absent && exists(current_data);
+        if !is_swapped {
+            return Ok(None);
         }
-        Ok(None)
+        // If the data was lost since, each failed start has created the directory again.
+        let has_data = survey_member(self.member, look).await?.has_recoverable_data();
+        Ok(has_data.then_some(Progress { is_swapped, has_data }))
     }
 
     fn upload(&self, path: &str, mode: u32, file: LocalFile) -> Step {

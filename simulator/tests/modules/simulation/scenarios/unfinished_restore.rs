@@ -177,6 +177,24 @@ async fn only_the_operator_gives_up_the_restored_member() {
     .await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn restored_member_that_has_lost_its_data_is_not_started_again() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.begin_outage(0, Outage::Crashing);
+            assert_eq!(run.restore().await?.status, ApplyStatus::Partial);
+            run.hosts[0].world().files.retain(|path, _| !path.starts_with("/var/lib/etcd/member/"));
+            run.hosts[0].put("/var/lib/etcd/member/snap/db", 0o600, b"");
+            assert_restore_stops_nothing(run, None, "has lost that data").await;
+            run.recover_all();
+            run.wait();
+            assert_eq!(run.restore().await?.status, ApplyStatus::Complete);
+            run.converge().await
+        })
+    })
+    .await;
+}
+
 /// The flag was meant for the empty host that then received the restored data.
 #[tokio::test(start_paused = true)]
 async fn repeated_exclusion_keeps_a_restored_member_that_serves() {
