@@ -18,8 +18,10 @@ use serde_json::json;
 use super::{NodeHealth, Parts, Purpose};
 use crate::kubeadm::api_client;
 
-/// Longer than the four minutes that kubeadm's startup probes give a component.
-const LIMIT: Duration = Duration::from_secs(300);
+/// The kubelet's longest back-off of five minutes, and the time to start. A leader exits whenever
+/// its node's API server restarts, so a few good changes in a row bring it to that back-off.
+/// (kubernetes.io: "Pod Lifecycle", "Container restarts")
+const LIMIT: Duration = Duration::from_secs(420);
 
 #[derive(Serialize, Deserialize)]
 enum Awaited {
