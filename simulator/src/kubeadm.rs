@@ -253,6 +253,7 @@ impl Inner {
         let validity = now..now + YEAR;
         if let ["init" | "join"] = command {
             let name = config.node["nodeRegistration"]["name"].as_str().unwrap_or(host);
+            self.kubernetes.forget(host);
             kubernetes::register(world, name);
             write(world, "/var/lib/kubelet/kubeadm-flags.env", config.kubelet_flags());
             match config.node["nodeRegistration"].get("taints") {

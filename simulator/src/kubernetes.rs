@@ -58,6 +58,9 @@ pub struct Kubernetes {
 #[derive(Clone)]
 struct Node {
     name: String,
+    registration: Registration,
+    kubelet_starts: u32,
+    is_control_plane: bool,
     has_kubelet: bool,
     kubelet_version: Option<String>,
     api_server_version: Option<String>,
@@ -66,6 +69,15 @@ struct Node {
     has_disk_pressure: bool,
     /// The components that would work if they were elected.
     candidates: Vec<&'static str>,
+}
+
+/// Who has written the Node object of a host.
+#[derive(Clone, Copy, PartialEq)]
+enum Registration {
+    Deleted,
+    /// A kubelet creates it only when it starts, and cannot give it a role.
+    Kubelet,
+    Kubeadm,
 }
 
 impl Simulation {
@@ -84,7 +96,17 @@ impl Kubernetes {
             return;
         };
         let can_lead = |name: &&str| !manifest(world, name).contains(FATAL_TO_LEADER);
+        let kubelet_starts = world.reboots + world.starts.get("kubelet.service").unwrap_or(&0);
+        let previous = self.nodes.get(host);
+        let has_restarted = previous.is_some_and(|node| node.kubelet_starts != kubelet_starts);
+        let registration = match previous.map(|node| node.registration) {
+            Some(Registration::Deleted) if has_restarted => Registration::Kubelet,
+            known => known.unwrap_or(Registration::Kubeadm),
+        };
         let node = Node {
+            registration,
+            kubelet_starts,
+            is_control_plane: world.text("/etc/kubernetes/admin.conf").is_some(),
             name: name.trim().to_owned(),
             has_kubelet: has_kubelet(world),
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
@@ -98,14 +120,41 @@ impl Kubernetes {
 
     /// Returns the versions of the API servers that have a mirror pod.
     pub(super) fn api_server_versions(&self) -> impl Iterator<Item = &String> {
-        self.nodes.values().filter_map(|node| node.api_server_version.as_ref())
+        self.registered().filter_map(|(_, node)| node.api_server_version.as_ref())
     }
 
     /// Runs `kubectl delete node/NAME`, and ignores any other command.
     pub(super) fn run_command(&mut self, argv: &[String]) {
         if argv.iter().any(|word| word == "delete") {
-            self.nodes.retain(|_, node| !argv.contains(&format!("node/{}", node.name)));
+            for name in argv.iter().filter_map(|word| word.strip_prefix("node/")) {
+                self.delete_node(name);
+            }
         }
+    }
+
+    /// Deletes a Node object, as does the restore of a snapshot from before its join.
+    pub fn delete_node(&mut self, name: &str) {
+        for node in self.nodes.values_mut().filter(|node| node.name == name) {
+            node.registration = Registration::Deleted;
+        }
+    }
+
+    /// Gives a Node object that its kubelet has created its role.
+    pub(super) fn mark(&mut self, name: &str) {
+        for node in self.nodes.values_mut().filter(|node| node.name == name) {
+            if node.registration == Registration::Kubelet {
+                node.registration = Registration::Kubeadm;
+            }
+        }
+    }
+
+    /// Forgets the Node object of a host that kubeadm sets up anew.
+    pub(super) fn forget(&mut self, host: &str) {
+        self.nodes.remove(host);
+    }
+
+    fn registered(&self) -> impl Iterator<Item = (&String, &Node)> {
+        self.nodes.iter().filter(|(_, node)| node.registration != Registration::Deleted)
     }
 }
 
@@ -234,7 +283,7 @@ impl Inner {
         let faults = &self.kubernetes;
         let reporting = if faults.lacks_cni { ("False", NO_NETWORK) } else { ("True", "") };
         let mut objects = Vec::new();
-        for (host, node) in &faults.nodes {
+        for (host, node) in faults.registered() {
             let ready = if !node.has_kubelet || self.dead.contains(host) {
                 SILENT
             } else if faults.without_runtime.contains(host) {
@@ -246,8 +295,10 @@ impl Inner {
             if let Some(version) = &node.kubelet_version {
                 object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
             }
-            if let Some(address) = &node.address {
+            if node.is_control_plane && node.registration == Registration::Kubeadm {
                 object["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
+            }
+            if let Some(address) = &node.address {
                 object["status"]["addresses"] =
                     json!([{ "type": "InternalIP", "address": address }]);
             }

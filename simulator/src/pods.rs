@@ -185,7 +185,10 @@ impl Inner {
         for pod in change.edit(&mut node, &self.workload.pods_on(name)) {
             self.workload.evict(&pod.uid, &destination["metadata"]["name"]);
         }
-        if let NodeChange::Taint(..) = change {
+        if node["metadata"]["labels"].get("node-role.kubernetes.io/control-plane").is_some() {
+            self.kubernetes.mark(name);
+        }
+        if let NodeChange::Taint(..) | NodeChange::Mark(..) = change {
             self.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
         }
         self.workload.updated_nodes.insert(name.to_owned(), node);

@@ -11,6 +11,7 @@ pub mod fields;
 pub(crate) mod flag_files;
 pub mod kubeadm_config;
 pub mod kubelet;
+pub mod node_marks;
 pub mod pod;
 pub mod release;
 pub mod taint;

@@ -24,7 +24,7 @@ use super::keys::{CA, PKI, encryption_destination};
 use super::node::{self, KUBELET_CONF, Options};
 use super::readiness::NewNode;
 use super::registration::change::{self, Registered};
-use super::registration::{Flags, Registration, RegistrationAttrs};
+use super::registration::{Flags, Registration, RegistrationAttrs, repair};
 use super::turn::NodeHost;
 use super::{binaries, ca_key, restart};
 use crate::attrs::host::ManagedHost;
@@ -54,6 +54,8 @@ attributes! {
         optional address: Option<String> [write_only()] = None,
         /// The flags that kubeadm or the operator has given to the kubelet.
         computed found_flags: Option<Flags> [volatile()],
+        /// True if its Node object is gone, or lacks the role of a control plane node.
+        computed unregistered: Option<bool> [volatile()],
         /// For a worker, the host of the control plane node through which it leaves.
         computed via: Option<ManagedHost> [bookkeeping()],
         /// True for a control plane node.
@@ -85,24 +87,31 @@ impl Resource for KubeadmJoin {
         Err(import_id::refused(detail, help))
     }
 
-    /// The kubeconfig may embed the node's private key, so it is not read.
+    /// The kubeconfig may embed the node's private key, so no reply has its content.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = Node::of(attrs).host() else { return Vec::new() };
-        vec![files::ask_secret(&host, KUBELET_CONF), change::ask_flags(&host)]
+        let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), change::ask_flags(&host)];
+        asks.extend(node_host(attrs).map(|node| repair::ask(&node)));
+        asks
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
         if has_kubeconfig || files::is_on_directory_host(attrs) {
             let flags = Node::found_flags(replies.get(1).and_then(change::flags_in));
-            Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, [flags])))
+            let is_unregistered = match (node_host(attrs), replies) {
+                (Some(node), [_kubeconfig, _flags, object]) => repair::is_needed(&node, object),
+                _ => false,
+            };
+            let seen = [flags, Node::unregistered(is_unregistered.then_some(true))];
+            Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
         } else {
             Seen::Absent
         }
     }
 
     fn expected(&self, stored: Value) -> Value {
-        attrs::with(&stored, [Node::found_flags(None)])
+        attrs::with(&stored, [Node::found_flags(None), Node::unregistered(None)])
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -113,7 +122,12 @@ impl Resource for KubeadmJoin {
         // The `kubeadm_cluster` deletes the Node objects of control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
         let found = Node::found_flags(Node::of(request.proposed).found_flags());
-        let computed = [Node::via(leaves_via), Node::control_plane(is_control_plane), found];
+        let computed = [
+            Node::via(leaves_via),
+            Node::control_plane(is_control_plane),
+            found,
+            Node::unregistered(None),
+        ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
         for name in RegistrationAttrs::NAMES {
@@ -124,23 +138,8 @@ impl Resource for KubeadmJoin {
         if let Some(prior) = request.prior {
             if node.must_rejoin(&Node::read(prior)?, is_control_plane) {
                 planned.replace = Some("its host, role or node name changes".to_owned());
-            } else if request.is_part_of_restore {
-                // A restore changes no node that runs, and an edit must not block it.
-                let Registration { taints, kubelet_flags } = Registration::of(prior);
-                let recorded = [
-                    RegistrationAttrs::taints(taints),
-                    RegistrationAttrs::kubelet_flags(kubelet_flags),
-                ];
-                planned.after = attrs::with(&planned.after, recorded);
-            } else if let Some(node) = node_host(&planned.after) {
-                let registered = Registered {
-                    node,
-                    via: cluster.via.as_deref(),
-                    recorded: Registration::of(prior),
-                    wanted: Registration::of(request.proposed),
-                    found: Node::of(prior).found_flags(),
-                };
-                registered.converge(&mut planned)?;
+            } else {
+                converge(request, prior, cluster.via.as_deref(), &mut planned)?;
             }
             return Ok(planned);
         }
@@ -210,7 +209,9 @@ impl Resource for KubeadmJoin {
         } else if restart::is_wait(step) {
             restart::awaited(step, replies)
         } else {
-            change::status(step, replies).unwrap_or_else(|| node::awaited(replies))
+            change::status(step, replies)
+                .or_else(|| repair::status(step, replies))
+                .unwrap_or_else(|| node::awaited(replies))
         }
     }
 
@@ -266,6 +267,37 @@ impl Resource for KubeadmJoin {
         node::fill(&mut steps, &files)?;
         Ok(Realized { after, steps })
     }
+}
+
+/// Plans for a node that has joined, and that stays.
+fn converge(
+    request: &PlanRequest<'_>,
+    prior: &Value,
+    via: Option<&Host>,
+    planned: &mut Planned,
+) -> Result<(), Refusal> {
+    // A restore changes no node that runs, and an edit must not block it.
+    if request.is_part_of_restore {
+        let Registration { taints, kubelet_flags } = Registration::of(prior);
+        let recorded =
+            [RegistrationAttrs::taints(taints), RegistrationAttrs::kubelet_flags(kubelet_flags)];
+        planned.after = attrs::with(&planned.after, recorded);
+        return Ok(());
+    }
+    let Some(node) = node_host(&planned.after) else { return Ok(()) };
+    let registered = Registered {
+        node,
+        via,
+        recorded: Registration::of(prior),
+        wanted: Registration::of(request.proposed),
+        found: Node::of(prior).found_flags(),
+    };
+    if Node::of(prior).unregistered() == Some(true)
+        && let Some(via) = via
+    {
+        registered.repair(via, planned);
+    }
+    registered.converge(planned)
 }
 
 /// Returns the name and the host of a `kubeadm_join` object that is a worker.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::input;
+use crate::kube::node_marks::CONTROL_PLANE_LABEL;
 use crate::kube::taint::Taint;
 use crate::kubeadm::api_client::{self, Route};
 use crate::kubeadm::certificates::KUBELET_CERTIFICATE;
@@ -21,7 +22,6 @@ use crate::kubeadm::paging;
 use crate::kubeadm::registration::{Flags, change, objection_to_flag};
 use crate::tls::Certificate;
 
-const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 /// Where kubeadm records an API server's address, on its pod.
 const ADDRESS_ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint";
 /// The label or annotation by which a controller marks the machines that it replaces at will.

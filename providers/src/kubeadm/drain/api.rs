@@ -13,6 +13,7 @@ use serde_json::{Value as Json, json};
 
 use super::cordon::{self, Ready, Scheduling};
 use super::pods::{Pod, Pods};
+use crate::kube::node_marks::NodeMarks;
 use crate::kube::taint::TaintChange;
 use crate::kubeadm::api_client::{self, Client, Route, response_body};
 use crate::kubeadm::health::{object_in, why_unusable};
@@ -45,6 +46,8 @@ pub enum NodeChange {
     Uncordon(String),
     /// Changes its taints.
     Taint(String, TaintChange),
+    /// Adds what kubeadm adds when it joins.
+    Mark(String, NodeMarks),
 }
 
 impl NodeQuery {
@@ -69,8 +72,11 @@ pub(in crate::kubeadm) fn decode<T: DeserializeOwned>(reply: Option<&Reply>) -> 
 impl NodeChange {
     /// Returns the name of the node.
     pub fn node(&self) -> &str {
-        let (Self::Drain(name) | Self::GiveUp(name) | Self::Uncordon(name) | Self::Taint(name, _)) =
-            self;
+        let (Self::Drain(name)
+        | Self::GiveUp(name)
+        | Self::Uncordon(name)
+        | Self::Taint(name, _)
+        | Self::Mark(name, _)) = self;
         name
     }
 
@@ -85,6 +91,7 @@ impl NodeChange {
             NodeChange::GiveUp(_) if Scheduling::of(node).ready != Ready::True => {}
             NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => cordon::end(node),
             NodeChange::Taint(_, change) => change.edit(node),
+            NodeChange::Mark(_, marks) => marks.edit(node),
         }
         Vec::new()
     }
@@ -95,6 +102,7 @@ impl NodeChange {
             NodeChange::Drain(_) => ("Draining", 1),
             NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => ("Uncordoning", MAX_ATTEMPTS),
             NodeChange::Taint(..) => ("Changing the taints of", MAX_ATTEMPTS),
+            NodeChange::Mark(..) => ("Labeling", MAX_ATTEMPTS),
         };
         let mut failure = String::new();
         for _ in 0..attempts {

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::pods::ignores_cordon;
+use crate::kube::node_marks::set;
 use crate::kubeadm::health::elements;
 
 /// The annotation of a node that Quorate has cordoned.
@@ -48,17 +49,6 @@ pub(super) fn has_returned(node: &Json, pod: &Json) -> bool {
 
 fn annotation<'n>(node: &'n Json, name: &str) -> Option<&'n str> {
     node["metadata"]["annotations"][name].as_str()
-}
-
-/// Sets a field. Indexing would panic if a server returned another type for one of its parents.
-fn set(mut object: &mut Json, path: &[&str], value: Json) {
-    for key in path {
-        if !object.is_object() {
-            *object = Json::Null;
-        }
-        object = &mut object[*key];
-    }
-    *object = value;
 }
 
 /// Who has cordoned a node.

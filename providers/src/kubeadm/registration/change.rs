@@ -65,7 +65,7 @@ impl Registered<'_> {
         Ok(())
     }
 
-    fn taints(&self, registration: &Registration) -> Vec<Taint> {
+    pub(super) fn taints(&self, registration: &Registration) -> Vec<Taint> {
         match registration.taints() {
             Some(taints) => taints,
             None if self.node.is_control_plane => vec![Taint::of_control_plane()],

@@ -3,6 +3,7 @@
 //! kubeadm reads these once, and keeps no record of them. [`change`] plans a later edit.
 
 pub(super) mod change;
+pub(super) mod repair;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

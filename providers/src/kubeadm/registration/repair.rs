@@ -1,0 +1,96 @@
+//! Registers a node again whose Node object is gone: after a restore of a snapshot from before its
+//! join, after a removal that was begun and then reverted, or after `kubectl delete node`.
+//!
+//! A kubelet creates its Node only when it starts, and without what kubeadm has added to it.
+//! (kubelet, `registerWithAPIServer`; kubeadm, the phase `mark-control-plane`)
+
+use std::time::Duration;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::{Planned, WaitStatus};
+use quorate_engine::world::{Ask, Host, Op, Reply, Step, UnitVerb};
+
+use super::change::Registered;
+use crate::host::unit;
+use crate::kube::node_marks::{self, NodeMarks};
+use crate::kube::taint::{Taint, TaintChange};
+use crate::kubeadm::api_client::{self, Route};
+use crate::kubeadm::drain::NodeChange;
+use crate::kubeadm::health::{object_in, why_unusable};
+use crate::kubeadm::node::{KUBELET, KUBELET_CONF};
+use crate::kubeadm::restart;
+use crate::kubeadm::startup::{self, Stop};
+use crate::kubeadm::turn::NodeHost;
+
+const REGISTERED: &str = "the kubelet has registered its node";
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Queries the Node object with the kubelet's own credentials, so no other host is needed.
+pub(in crate::kubeadm) fn ask(node: &NodeHost) -> Ask {
+    let route = Route::Kubeconfig(KUBELET_CONF.to_owned());
+    api_client::get(&node.host, route, &format!("/api/v1/nodes/{}", node.name))
+}
+
+/// Interprets the reply to [`ask`]. A failed query is no reason for a repair.
+pub(in crate::kubeadm) fn is_needed(node: &NodeHost, reply: &Reply) -> bool {
+    if let Reply::Http { status: 404, .. } = reply {
+        return true;
+    }
+    // After a reboot or an interrupted repair, it would take pods like a worker.
+    node.is_control_plane && object_in(reply).is_some_and(|object| !node_marks::has_role(&object))
+}
+
+impl Registered<'_> {
+    /// Adds the steps that bring back the recorded registration, through the API server on `via`.
+    pub fn repair(&self, via: &Host, planned: &mut Planned) {
+        let NodeHost { name, host, .. } = &self.node;
+        let wait = Op::Await {
+            condition: REGISTERED.into(),
+            what: REGISTERED.to_owned(),
+            asks: vec![ask(&self.node)],
+            progress: Vec::new(),
+            limit: LIMIT,
+            retry: None,
+        };
+        let mark = NodeChange::Mark(name.clone(), self.marks());
+        let mark = api_client::change_node(mark, format!("give {name} its role and its taints"));
+        planned.steps.extend([
+            restart::until_ready(via),
+            startup::gate(host, Stop::kubelet()),
+            unit::unit(host, KUBELET, UnitVerb::Restart),
+            Step::on(host, wait),
+            Step::on(via, mark),
+        ]);
+        planned.notes.push(format!("register {name} again, which restarts its kubelet"));
+        planned.warnings.push(is_new_object(name));
+    }
+
+    fn marks(&self) -> NodeMarks {
+        let flag = |name: &str| self.found.as_ref()?.get(name).cloned();
+        // A worker registers with the taints of its join, which may have changed since.
+        let of_join = flag("register-with-taints").unwrap_or_default();
+        let of_join: Vec<Taint> = of_join.split(',').filter_map(|text| text.parse().ok()).collect();
+        NodeMarks {
+            is_control_plane: self.node.is_control_plane,
+            taints: TaintChange::between(&of_join, &self.taints(&self.recorded)),
+            cri_socket: flag("container-runtime-endpoint"),
+        }
+    }
+}
+
+fn is_new_object(name: &str) -> Diagnostic {
+    let detail = format!("{name} loses the labels that you gave it, and may get another pod CIDR.");
+    let help = "Afterward, label it again. If its pods have no network, reboot it.";
+    Diagnostic::warning("Node gets a new Node object", detail).help(help)
+}
+
+/// Evaluates the wait for the Node object. Returns `None` for other steps.
+pub(in crate::kubeadm) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    if !matches!(&step.op, Op::Await { condition, .. } if condition == REGISTERED) {
+        return None;
+    }
+    Some(match replies.first().unwrap_or(&Reply::Absent) {
+        Reply::Http { status: 200, .. } => WaitStatus::Met,
+        reply => WaitStatus::Pending(why_unusable(reply)),
+    })
+}
