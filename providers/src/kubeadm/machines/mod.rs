@@ -58,6 +58,9 @@ impl Machines for RollingMachines {
                     planner.remove_control_plane_nodes(object);
                     planner.upgrade_nodes(object);
                 }
+                "kubeadm_join" if object.addr.is_on_lost_host() => {
+                    planner.remove_returned_node(object)
+                }
                 "kubeadm_join" => planner.remove_node(object),
                 _ => {}
             }

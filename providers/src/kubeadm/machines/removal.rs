@@ -124,6 +124,34 @@ impl<'a> Planner<'a> {
         self.protect_removal(job, protection, self.removals_of_preparation(&node.host));
     }
 
+    /// Protects the removal of a `kubeadm_join` from a lost host that is back. Its kubelet has
+    /// registered again at boot, without any taint, and so may have pods.
+    pub(super) fn remove_returned_node(&mut self, object: &ObjectChange<'_>) {
+        let Some((job, _)) = object.destroy else { return };
+        let Some((_, original)) = object.addr.split_lost_host() else { return };
+        let name = Kubernetes::name_of(&original.module);
+        let mut clusters = self.clusters.iter();
+        let Some(rollout) = clusters.find(|rollout| rollout.cluster.name == name) else { return };
+        let Some(node) = &recorded_nodes(object).pop() else { return };
+        let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
+
+        let mut protection = Protection::default();
+        let is_host_reused = current().any(|other| other.host.address() == node.host.address());
+        if !is_host_reused && !self.runs_static_pod_member(&node.host) {
+            protection.cleanup.push(stop_pods(&node.host));
+        }
+        let is_name_reused = current().any(|other| other.name == node.name);
+        // A restore stops Kubernetes, and must not wait for it.
+        if !is_name_reused && !self.plan.is_part_of_restore {
+            self.request_survey(rollout, node);
+            let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            protection.before.extend(turn.drain);
+            protection.cleanup.extend(self.delete_node(rollout, node));
+            self.describe_removal(object, job, turn.disruption);
+        }
+        self.protect_removal(job, protection, self.removals_of_preparation(&node.host));
+    }
+
     /// Returns true if the `kubeadm_cluster` drains a node, or if its successor's join has done so.
     fn is_drained_elsewhere(&self, object: &ObjectChange<'_>, node: &NodeHost) -> bool {
         let mut module =

@@ -133,8 +133,29 @@ async fn lost_machine_is_removed_and_cleaned_up_when_it_returns() {
     cluster.power_off("cp0");
     cluster.converge(&THREE[1..]).await;
     cluster.power_on("cp0");
+    // Its kubelet starts, and registers again.
+    cluster.host("cp0").world().reboots += 1;
+    let planned = cluster.bench.plan(&config(&THREE[1..])).await;
+    assert!(planned.steps.iter().any(|step| step.contains("delete node/cp0")));
     cluster.converge(&THREE[1..]).await;
     assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
+    assert!(cluster.simulation.workload(|workload| workload.pods_on("cp0")).is_empty());
+    cluster.assert_kept_serving();
+}
+
+#[tokio::test(start_paused = true)]
+async fn returned_machine_leaves_the_node_that_has_its_name_alone() {
+    let cluster = Cluster::shared().await;
+    cluster.power_off("cp0");
+    cluster.converge(&THREE[1..]).await;
+    let hcl = config(&THREE)
+        .replace(&format!("{:?}", address("cp0")), &format!("{:?}", address("cp3")))
+        .replace("= each.key", r#"= replace(each.key, "cp0", "cp3")"#);
+    cluster.apply(&hcl).await.unwrap();
+    cluster.power_on("cp0");
+    let steps = cluster.bench.apply(&hcl).await.steps.join("\n");
+    assert!(steps.contains("stop-pods"), "{steps}");
+    assert!(!steps.contains("delete node/") && !steps.contains("cordon"), "{steps}");
 }
 
 #[tokio::test(start_paused = true)]
