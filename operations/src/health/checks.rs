@@ -485,6 +485,13 @@ pub const CHECKS: &[Check] = &[
         run: node_checks::node_under_pressure,
     },
     Check {
+        name: "node_left_cordoned",
+        severity: Warning,
+        in_plan: true,
+        meaning: "A run has drained a Node, and has not finished.",
+        run: node_checks::node_left_cordoned,
+    },
+    Check {
         name: "component_cannot_restart",
         severity: Warning,
         in_plan: false,

@@ -111,13 +111,30 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                        kubelet`, `journalctl -u kubelet`.";
         let is_observed =
             |fault: &Fault| cluster.nodes.iter().any(|node| node.object_name() == fault.subject);
-        let help: Help = if faults.iter().all(is_observed) {
+        let help: Help = if has_unregistered_node(cluster) {
+            let apply = Quorate::Apply.scope(Scope::AsWritten);
+            help!("To register a node that has no Node object, run: {}", apply)
+        } else if faults.iter().all(is_observed) {
             on_node.into()
         } else {
-            help!("To find the cause, run: {}", Quorate::Status.with(Argument::Host("HOST".into())))
+            help!(
+                "If the machine is gone, remove it with `kubectl delete node`. To find the cause, \
+                 run: {}",
+                Quorate::Status.with(Argument::Host("HOST".into()))
+            )
         };
         Some(Problem::new("Kubernetes node not ready", detail, help))
     })
+}
+
+/// Returns true if a node that Quorate manages is known to have no Node object.
+fn has_unregistered_node(cluster: &Kubernetes) -> bool {
+    // An empty list may be one that could not be read.
+    if !cluster.is_managed || cluster.objects().is_empty() {
+        return false;
+    }
+    let mut failing = cluster.nodes.iter().filter(|node| node.failure(Part::Node).is_some());
+    failing.any(|node| cluster.objects().iter().all(|object| object.name != node.object_name()))
 }
 
 /// The Node object stays ready for most of a minute after its kubelet has stopped.
@@ -150,6 +167,23 @@ pub(super) fn node_under_pressure(view: &View<'_>) -> Vec<Problem> {
             describe(&faults, str::to_owned)?,
             help,
         ))
+    })
+}
+
+pub(super) fn node_left_cordoned(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let cordoned = cluster.objects().iter().filter(|object| object.is_cordoned_by_quorate);
+        let names: Vec<&str> = cordoned.map(|object| object.name.as_str()).collect();
+        if names.is_empty() {
+            return None;
+        }
+        let detail = format!(
+            "No new pods run on {}, because a reboot, an upgrade or a removal has not finished.",
+            first_of(&names)
+        );
+        let help = "Unless that command still runs, run it again. To give it up, run `kubectl \
+                    uncordon NODE` and `kubectl annotate node NODE quorate/cordoned-`.";
+        Some(Problem::new("Kubernetes node is still cordoned", detail, help))
     })
 }
 

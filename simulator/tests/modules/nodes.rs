@@ -92,7 +92,7 @@ pub(crate) async fn status(bench: &Bench) -> Report {
 }
 
 /// Returns the details and the advice of the findings of one check.
-fn finding(report: &Report, name: &str) -> String {
+pub(crate) fn finding(report: &Report, name: &str) -> String {
     let found = report.findings.iter().filter(|finding| finding.name == name);
     let lines = found.map(|finding| {
         format!(

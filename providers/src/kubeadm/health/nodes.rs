@@ -5,6 +5,7 @@ use serde_json::Value as Json;
 
 use super::{NodeHealth, Part, Readiness, elements, unix_time};
 use crate::kubeadm::api_client::{self, Route};
+use crate::kubeadm::drain::cordon::{Cordon, Scheduling};
 use crate::kubeadm::paging;
 use crate::kubelet::failure_log::plain;
 
@@ -25,6 +26,8 @@ pub struct NodeObject {
     pub resources: Readiness,
     /// True if it accepts no new pods.
     pub is_cordoned: bool,
+    /// True if Quorate has cordoned it for a drain.
+    pub is_cordoned_by_quorate: bool,
     /// The version of its kubelet, such as `1.34.3`.
     pub version: Option<String>,
     /// When its kubelet last reported, by the clock of its host.
@@ -57,6 +60,7 @@ impl NodeObject {
                 Readiness::NotReady(format!("it has {kind}, so its kubelet evicts pods"))
             }),
             is_cordoned: object["spec"]["unschedulable"] == true,
+            is_cordoned_by_quorate: Scheduling::of(object).cordon == Some(Cordon::Quorate),
             version: version.map(|version| plain(version.trim_start_matches('v'))),
             heartbeat: unix_time(&ready["lastHeartbeatTime"]),
         }

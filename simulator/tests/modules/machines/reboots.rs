@@ -4,6 +4,7 @@ use quorate_engine::world::Reply;
 use quorate_simulator::API_SERVER;
 
 use super::{Cluster, NONE, assert_fails, descriptions, reboot, restart, without};
+use crate::nodes::{finding, status};
 
 #[tokio::test(start_paused = true)]
 async fn named_control_plane_node_is_drained_rebooted_and_uncordoned() {
@@ -138,4 +139,14 @@ async fn broken_worker_must_recover_and_then_takes_the_pods_of_the_next() {
     assert_eq!(descriptions(cluster.plan(workers()).await.unwrap().disruptions()), expected);
     assert_fails(cluster.roll(workers()).await, &["stopped at worker1"]);
     assert_eq!(cluster.reboots(), [0, 0, 0, 0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn cordon_of_an_unfinished_reboot_is_reported_and_an_operators_is_not() {
+    let cluster = Cluster::running().await;
+    cluster.host("worker0").world().fails_to_boot = true;
+    assert!(cluster.roll(reboot(&["worker0"])).await.is_err());
+    cluster.simulation.workload(|workload| workload.cordon("worker1"));
+    let reported = finding(&status(&cluster.bench).await, "node_left_cordoned");
+    assert!(reported.contains("No new pods run on worker0, because"), "{reported}");
 }

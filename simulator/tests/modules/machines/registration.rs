@@ -5,6 +5,7 @@ use serde_json::json;
 
 use super::{Cluster, NONE, assert_fails, without};
 use crate::control_plane::read;
+use crate::nodes::{finding, status};
 use crate::text;
 
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
@@ -84,4 +85,32 @@ async fn misspelled_registration_is_refused() {
     ] {
         assert_fails(cluster.apply(&registered(entries)).await, &[error]);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_without_its_object_is_registered_again() {
+    let hcl = without(&[]);
+    for (name, taint) in [("cp0", Some("node-role.kubernetes.io/control-plane")), ("worker0", None)]
+    {
+        let cluster = Cluster::running().await;
+        cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node(name));
+        cluster.simulation.workload(|workload| workload.taints.insert(name.into(), json!([])));
+        let reported = finding(&status(&cluster.bench).await, "node_not_ready");
+        assert!(reported.contains("run: quorate apply"), "{reported}");
+
+        assert_eq!(cluster.bench.apply(&hcl).await.changes.len(), 1);
+        let taints = cluster.simulation.workload(|workload| workload.taints[name].clone());
+        assert_eq!(taints[0]["key"].as_str(), taint);
+        assert_eq!(finding(&status(&cluster.bench).await, "node_not_ready"), "");
+        assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn control_plane_node_that_has_registered_itself_gets_its_role_back() {
+    let cluster = Cluster::running().await;
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node("cp1"));
+    cluster.roll(super::reboot(&["cp1"])).await.unwrap();
+    assert_eq!(cluster.bench.apply(&without(&[])).await.changes.len(), 1);
+    assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);
 }
