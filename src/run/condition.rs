@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
-use quorate_engine::advice::{Help, Quorate, help};
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::apply::Stop;
 use quorate_engine::plan::UnreachableHost;
 use quorate_engine::state::State;
@@ -96,8 +96,23 @@ async fn query_nodes(
     tokio::select! {
         biased;
         Ok(_) = stop.wait_for(|stop| *stop == Stop::Abort) => Vec::new(),
-        (clusters, _) = report_on_nodes(hosts, clusters, now()) => of_kubernetes(&clusters),
+        (clusters, _) = report_on_nodes(hosts, clusters, now()) => {
+            let mut lines = of_kubernetes(&clusters);
+            lines.extend(clusters.iter().filter_map(unregistered_nodes));
+            lines
+        }
     }
+}
+
+/// A restore removes the nodes that are newer than its snapshot, and succeeds.
+fn unregistered_nodes(cluster: &Kubernetes) -> Option<Help> {
+    let names = cluster.unregistered();
+    if names.is_empty() || !cluster.is_managed {
+        return None;
+    }
+    let names = clean(&some_of(names)).into_owned();
+    let apply = Quorate::Apply.scope(Scope::AsWritten);
+    Some(help!("Kubernetes has no Node object for {names}. To repair that, run: {}", apply))
 }
 
 /// Describes Kubernetes clusters whose nodes have been queried.

@@ -111,7 +111,7 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                        kubelet`, `journalctl -u kubelet`.";
         let is_observed =
             |fault: &Fault| cluster.nodes.iter().any(|node| node.object_name() == fault.subject);
-        let help: Help = if has_unregistered_node(cluster) {
+        let help: Help = if cluster.is_managed && !cluster.unregistered().is_empty() {
             let apply = Quorate::Apply.scope(Scope::AsWritten);
             help!("To register a node that has no Node object, run: {}", apply)
         } else if faults.iter().all(is_observed) {
@@ -125,16 +125,6 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
         };
         Some(Problem::new("Kubernetes node not ready", detail, help))
     })
-}
-
-/// Returns true if a node that Quorate manages is known to have no Node object.
-fn has_unregistered_node(cluster: &Kubernetes) -> bool {
-    // An empty list may be one that could not be read.
-    if !cluster.is_managed || cluster.objects().is_empty() {
-        return false;
-    }
-    let mut failing = cluster.nodes.iter().filter(|node| node.failure(Part::Node).is_some());
-    failing.any(|node| cluster.objects().iter().all(|object| object.name != node.object_name()))
 }
 
 /// The Node object stays ready for most of a minute after its kubelet has stopped.

@@ -205,6 +205,13 @@ impl Kubernetes {
         self.objects().iter().find(|object| object.name == node.object_name())
     }
 
+    /// Returns the names of the nodes that are set up, and that are known to have no object.
+    pub fn unregistered(&self) -> Vec<&str> {
+        let Some(Ok(_)) = &self.objects else { return Vec::new() };
+        let set_up = self.nodes.iter().filter(|node| node.is_set_up());
+        set_up.filter(|node| self.object_of(node).is_none()).map(Node::object_name).collect()
+    }
+
     /// Returns true if nodes wait for a pod network, and nothing shows that one was ever installed.
     pub fn lacks_cni(&self) -> bool {
         if self.objects().iter().any(|object| object.readiness == Readiness::Ready) {
@@ -238,7 +245,7 @@ impl Kubernetes {
         let api_servers = control_planes().count();
         let objects = self.objects();
         let nodes = NodeCounts {
-            total: objects.len(),
+            total: objects.len() + self.unregistered().len(),
             ready: objects.iter().filter(|object| object.readiness == Readiness::Ready).count(),
             lacks_cni: self.lacks_cni(),
         };

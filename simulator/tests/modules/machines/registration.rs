@@ -95,7 +95,10 @@ async fn node_without_its_object_is_registered_again() {
         let cluster = Cluster::running().await;
         cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node(name));
         cluster.simulation.workload(|workload| workload.taints.insert(name.into(), json!([])));
-        let reported = finding(&status(&cluster.bench).await, "node_not_ready");
+        let report = status(&cluster.bench).await;
+        let counts = report.kubernetes[0].condition().nodes.unwrap();
+        assert_eq!((counts.ready, counts.total), (3, 4));
+        let reported = finding(&report, "node_not_ready");
         assert!(reported.contains("run: quorate apply"), "{reported}");
 
         assert_eq!(cluster.bench.apply(&hcl).await.changes.len(), 1);
