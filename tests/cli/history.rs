@@ -114,7 +114,7 @@ END"#;
     let earlier = history(&workspace).len();
     let local = path(&workspace, "s.db");
     fs::write(&local, SNAPSHOT).unwrap();
-    let remote = format!("infra0:{}", local.display());
+    let remote = format!("cp0:{}", local.display());
     let run = |arguments: &str| succeeds(&workspace, &format!("quorate {arguments}"));
 
     run("kubernetes kubeconfig config");
