@@ -127,6 +127,8 @@ impl<'a> Planner<'a> {
     fn request_survey(&mut self, Rollout { cluster, .. }: &Rollout, node: &NodeHost) {
         let new = || SurveyRequest { cluster: cluster.clone(), selected: BTreeSet::new() };
         let request = self.requests.entry(cluster.name.clone()).or_insert_with(new);
+        // The state does not list the node of a lost host.
+        request.cluster.add(node.clone());
         request.selected.insert(node.name.clone());
     }
 

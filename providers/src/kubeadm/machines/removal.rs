@@ -132,7 +132,9 @@ impl<'a> Planner<'a> {
         let name = Kubernetes::name_of(&original.module);
         let mut clusters = self.clusters.iter();
         let Some(rollout) = clusters.find(|rollout| rollout.cluster.name == name) else { return };
-        let Some(node) = &recorded_nodes(object).pop() else { return };
+        let Some(node) = recorded_nodes(object).pop() else { return };
+        // Nothing counts on its API server any more, so it leaves as a worker does.
+        let node = &NodeHost { is_control_plane: false, ..node };
         let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
 
         let mut protection = Protection::default();

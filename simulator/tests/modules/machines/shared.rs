@@ -7,7 +7,7 @@ use quorate_simulator::{API_SERVER, fake_hosts};
 use quorate_transport::fake::HostFault;
 use tokio::sync::OnceCell;
 
-use super::{CONTAINERD, Cluster, NONE, assert_fails, reboot, restart};
+use super::{CONTAINERD, Cluster, NONE, assert_fails, descriptions, reboot, restart};
 use crate::cluster::{facts, healthy_host, simulated};
 use crate::control_plane::read;
 use crate::fixture::Fixture;
@@ -136,6 +136,7 @@ async fn lost_machine_is_removed_and_cleaned_up_when_it_returns() {
     // Its kubelet starts, and registers again.
     cluster.host("cp0").world().reboots += 1;
     let planned = cluster.bench.plan(&config(&THREE[1..])).await;
+    assert_eq!(descriptions(&planned.disruptions), ["cp0 is drained (1 pod) and leaves"]);
     assert!(planned.steps.iter().any(|step| step.contains("delete node/cp0")));
     cluster.converge(&THREE[1..]).await;
     assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
