@@ -23,6 +23,8 @@ class KubernetesCluster(Cluster):
 
     def __init__(self, workspace: Workspace):
         super().__init__(Systemd(), workspace, KubernetesConfiguration())
+        # The etcd cluster in which all Secrets were last written with a declared key.
+        self.id_at_last_rewrite: str | None = None
         self._first_main_hcl = ""
         self._balanced = self.configuration.hosts
 
@@ -34,6 +36,7 @@ class KubernetesCluster(Cluster):
         self.run_or_fail(["apply"])
         lab.run_script("machines", "deploy", self.configuration.hosts[0], timeout=900)
         self._remember_id()
+        self.id_at_last_rewrite = self.id
         self.workload = ApiClients(self.serving_id, max_seconds)
 
     def reinstall(self, hosts: list[Host]) -> None:

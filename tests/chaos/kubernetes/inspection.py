@@ -98,7 +98,7 @@ def _watcher(cluster: KubernetesCluster) -> Iterator[str]:
 def _hosts(cluster: KubernetesCluster) -> Iterator[str]:
     configuration = cluster.configuration
     for name, host in configuration.members.items():
-        for difference in [*_member(cluster, host), *_control_plane(configuration, host)]:
+        for difference in [*_member(cluster, host), *_control_plane(cluster, host)]:
             yield f"{name}: {difference}"
     for host in set(lab.HOSTS) - set(configuration.machines.values()):
         for program in ("etcd", "kube-apiserver", "kube-proxy"):
@@ -117,7 +117,8 @@ def _member(cluster: KubernetesCluster, host: Host) -> Iterator[str]:
             yield f"etcd does not have {configuration.flags}"
 
 
-def _control_plane(configuration: KubernetesConfiguration, host: Host) -> Iterator[str]:
+def _control_plane(cluster: KubernetesCluster, host: Host) -> Iterator[str]:
+    configuration = cluster.configuration
     for component, declared in configuration.component_flags.items():
         flags = _flags(host, component)
         harmless = HARMLESS_FLAGS[component]
@@ -133,9 +134,11 @@ def _control_plane(configuration: KubernetesConfiguration, host: Host) -> Iterat
     endpoints = [f"https://{member.address}:2379" for member in configuration.hosts]
     if sorted(flags["etcd-servers"].split(",")) != endpoints:
         yield f"the API server uses {flags['etcd-servers']}"
-    # After a restore, the keys that the snapshot needs follow the declared ones.
     keys = re.findall(r"name\W+(key\d+)", host.path(ENCRYPTION_FILE).read_text())
-    if keys[: len(configuration.encryption_keys)] != configuration.encryption_keys:
+    # After a restore, the keys that the snapshot needs follow the declared ones.
+    if cluster.serving_id() != cluster.id_at_last_rewrite:
+        keys = keys[: len(configuration.encryption_keys)]
+    if keys != configuration.encryption_keys:
         yield f"the encryption keys are {keys}"
 
 

@@ -65,6 +65,7 @@ def rotate_key(cluster: KubernetesCluster, rng: Random) -> str:
         configuration.encryption_keys.reverse()
     else:
         _rewrite_secrets()
+        cluster.id_at_last_rewrite = cluster.id
         configuration.encryption_keys = [encrypting]
     return f"encryption_keys = {configuration.encryption_keys}"
 
