@@ -196,6 +196,9 @@ impl Inner {
             Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {
                 if has_kubelet(world) { None } else { Some(Reply::Absent) }
             }
+            Query::Executable { name } if is_node && name == "kubelet" => {
+                Some(Reply::Processes(if has_kubelet(world) { vec![1] } else { Vec::new() }))
+            }
             Query::Runs { process: ProcessOf::Executable(name), .. } => Some(runs(world, name)),
             Query::Api { request } => {
                 let call = &request["api_server"];

@@ -111,7 +111,9 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                        kubelet`, `journalctl -u kubelet`.";
         let is_observed =
             |fault: &Fault| cluster.nodes.iter().any(|node| node.object_name() == fault.subject);
-        let help: Help = if cluster.is_managed && !cluster.unregistered().is_empty() {
+        let kubelets_run = faults_of(cluster, Part::Kubelet).is_empty();
+        let can_register = cluster.is_managed && kubelets_run;
+        let help: Help = if can_register && !cluster.unregistered().is_empty() {
             let apply = Quorate::Apply.scope(Scope::AsWritten);
             help!("To register a node that has no Node object, run: {}", apply)
         } else if faults.iter().all(is_observed) {

@@ -91,7 +91,7 @@ impl Resource for KubeadmJoin {
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = Node::of(attrs).host() else { return Vec::new() };
         let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), change::ask_flags(&host)];
-        asks.extend(node_host(attrs).map(|node| repair::ask(&node)));
+        asks.extend(node_host(attrs).iter().flat_map(repair::asks));
         asks
     }
 
@@ -100,7 +100,7 @@ impl Resource for KubeadmJoin {
         if has_kubeconfig || files::is_on_directory_host(attrs) {
             let flags = Node::found_flags(replies.get(1).and_then(change::flags_in));
             let is_unregistered = match (node_host(attrs), replies) {
-                (Some(node), [_kubeconfig, _flags, object]) => repair::is_needed(&node, object),
+                (Some(node), [_kubeconfig, _flags, rest @ ..]) => repair::is_needed(&node, rest),
                 _ => false,
             };
             let seen = [flags, Node::unregistered(is_unregistered.then_some(true))];
@@ -464,9 +464,10 @@ mod tests {
     use crate::testing::host_value;
 
     #[test]
-    fn refresh_does_not_read_the_kubeconfig() {
-        let asks = KubeadmJoin.look(&Value::object([("host", host_value("node1"))]));
-        let [kubeconfig, flags] = &asks[..] else { panic!("{asks:?}") };
+    fn no_reply_has_the_kubeconfig() {
+        let asks = KubeadmJoin
+            .look(&Value::object([("host", host_value("node1")), ("node_name", "node1".into())]));
+        let [kubeconfig, flags, _kubelet, _object] = &asks[..] else { panic!("{asks:?}") };
         assert!(matches!(kubeconfig.query, Query::File { content: WantContent::Never, .. }));
         assert!(matches!(&flags.query, Query::File { path, .. } if path.ends_with("flags.env")));
     }

@@ -8,16 +8,16 @@ use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{Planned, WaitStatus};
-use quorate_engine::world::{Ask, Host, Op, Reply, Step, UnitVerb};
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
 
 use super::change::Registered;
-use crate::host::unit;
+use crate::host::{steps, unit};
 use crate::kube::node_marks::{self, NodeMarks};
-use crate::kube::taint::{Taint, TaintChange};
+use crate::kube::taint::TaintChange;
 use crate::kubeadm::api_client::{self, Route};
 use crate::kubeadm::drain::NodeChange;
 use crate::kubeadm::health::{object_in, why_unusable};
-use crate::kubeadm::node::{KUBELET, KUBELET_CONF};
+use crate::kubeadm::node::{KUBELET, KUBELET_CONF, runs};
 use crate::kubeadm::restart;
 use crate::kubeadm::startup::{self, Stop};
 use crate::kubeadm::turn::NodeHost;
@@ -25,14 +25,25 @@ use crate::kubeadm::turn::NodeHost;
 const REGISTERED: &str = "the kubelet has registered its node";
 const LIMIT: Duration = Duration::from_secs(120);
 
+/// Returns the queries for [`is_needed`].
+pub(in crate::kubeadm) fn asks(node: &NodeHost) -> [Ask; 2] {
+    let kubelet = Query::Executable { name: "kubelet".to_owned() };
+    [steps::ask(&node.host, kubelet), ask_object(node)]
+}
+
 /// Queries the Node object with the kubelet's own credentials, so no other host is needed.
-pub(in crate::kubeadm) fn ask(node: &NodeHost) -> Ask {
+fn ask_object(node: &NodeHost) -> Ask {
     let route = Route::Kubeconfig(KUBELET_CONF.to_owned());
     api_client::get(&node.host, route, &format!("/api/v1/nodes/{}", node.name))
 }
 
-/// Interprets the reply to [`ask`]. A failed query is no reason for a repair.
-pub(in crate::kubeadm) fn is_needed(node: &NodeHost, reply: &Reply) -> bool {
+/// Interprets the replies to [`asks`]. A failed query is no reason for a repair.
+pub(in crate::kubeadm) fn is_needed(node: &NodeHost, replies: &[Reply]) -> bool {
+    let [kubelet, reply] = replies else { return false };
+    // It may need a repair by `kubeadm_node`, which a failure here would block.
+    if !runs(kubelet) {
+        return false;
+    }
     if let Reply::Http { status: 404, .. } = reply {
         return true;
     }
@@ -47,7 +58,7 @@ impl Registered<'_> {
         let wait = Op::Await {
             condition: REGISTERED.into(),
             what: REGISTERED.to_owned(),
-            asks: vec![ask(&self.node)],
+            asks: vec![ask_object(&self.node)],
             progress: Vec::new(),
             limit: LIMIT,
             retry: None,
@@ -66,21 +77,19 @@ impl Registered<'_> {
     }
 
     fn marks(&self) -> NodeMarks {
-        let flag = |name: &str| self.found.as_ref()?.get(name).cloned();
-        // A worker registers with the taints of its join, which may have changed since.
-        let of_join = flag("register-with-taints").unwrap_or_default();
-        let of_join: Vec<Taint> = of_join.split(',').filter_map(|text| text.parse().ok()).collect();
+        let flags = self.found.as_ref();
         NodeMarks {
             is_control_plane: self.node.is_control_plane,
-            taints: TaintChange::between(&of_join, &self.taints(&self.recorded)),
-            cri_socket: flag("container-runtime-endpoint"),
+            // None is removed, because a compromised worker can ask for this repair.
+            taints: TaintChange::between(&[], &self.taints(&self.recorded)),
+            cri_socket: flags.and_then(|flags| flags.get("container-runtime-endpoint").cloned()),
         }
     }
 }
 
 fn is_new_object(name: &str) -> Diagnostic {
     let detail = format!("{name} loses the labels that you gave it, and may get another pod CIDR.");
-    let help = "Afterward, label it again. If its pods have no network, reboot it.";
+    let help = "Afterward, check its labels and taints. If its pods have no network, reboot it.";
     Diagnostic::warning("Node gets a new Node object", detail).help(help)
 }
 

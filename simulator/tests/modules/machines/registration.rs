@@ -117,3 +117,27 @@ async fn control_plane_node_that_has_registered_itself_gets_its_role_back() {
     assert_eq!(cluster.bench.apply(&without(&[])).await.changes.len(), 1);
     assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn missing_object_does_not_block_the_repair_of_its_kubelet() {
+    let cluster = Cluster::running().await;
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node("worker0"));
+    cluster.host("worker0").put("/var/lib/kubelet/config.yaml", 0o644, b"maxPods: broken\n");
+    let planned = cluster.bench.apply(&without(&[])).await;
+    assert!(planned.changes.iter().all(|change| !change.contains("kubeadm_join")));
+    assert_eq!(finding(&status(&cluster.bench).await, "node_not_ready"), "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_cannot_have_a_taint_removed() {
+    let cluster = Cluster::running().await;
+    let taints = json!([{ "key": "quarantine", "effect": "NoSchedule" }]);
+    cluster
+        .simulation
+        .workload(|workload| workload.taints.insert("worker0".into(), taints.clone()));
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node("worker0"));
+    let flags = b"KUBELET_KUBEADM_ARGS=\"--register-with-taints=quarantine:NoSchedule\"\n";
+    cluster.host("worker0").put(FLAGS, 0o644, flags);
+    assert_eq!(cluster.bench.apply(&without(&[])).await.changes.len(), 1);
+    cluster.simulation.workload(|workload| assert_eq!(workload.taints["worker0"], taints));
+}
