@@ -1,7 +1,7 @@
 # Builds a release from a tag such as v0.1.0, for x86-64 and arm64: archives for Linux (static) and
 # macOS, Debian packages, checksums, an SBOM and a container image. Only the last job can write, and
 # it compiles nothing.
-# This workflow has not run on GitHub yet, and Quorate is untested with musl, on arm64 and on macOS.
+# This workflow has not run on GitHub yet, and Quorate is untested on macOS.
 name: release
 
 on:
