@@ -117,8 +117,11 @@ impl Tracer<'_> {
         for reference in references(expr) {
             found.extend(self.follow(&reference, module, within));
         }
+        // An edit of the expression itself is as likely as one of the lines that it refers to.
+        let has_only_lines = found.iter().all(|cause| matches!(cause, Cause::Line(_)));
+        let may_be_edited = found.is_empty() || (has_only_lines && !expr.is_reference());
         // The user cannot edit the lines of a built-in module.
-        if found.is_empty() && caller(self.config, module).is_none() {
+        if may_be_edited && caller(self.config, module).is_none() {
             found.insert(Cause::Line(self.config.sources.lines(expr.span())));
         }
         let found = Rc::new(found);
@@ -203,6 +206,9 @@ module "m" {
   given  = local.both
   plain  = "text"
 }
+locals { defaults = { a = 1 } }
+locals { merged = merge(local.defaults, { b = 2 }) }
+resource "terraform_data" "merged" { input = local.merged }
 "#;
     const CHILD: &str = r#"
 variable "given" {}
@@ -262,6 +268,13 @@ resource "terraform_data" "b" { input = "b" }
         assert_eq!(shown(a, vec![]), ["Line(\"main.hcl:8\") {\"triggers_replace\"}"]);
         let base = updated("terraform_data.base", &["input"], None);
         assert_eq!(shown(base, vec![]), ["Line(\"main.hcl:4\") {\"input\"}"]);
+    }
+
+    #[test]
+    fn expression_that_builds_on_a_local_is_a_cause_beside_it() {
+        let merged = updated("terraform_data.merged", &["input"], None);
+        let lines = [10, 11].map(|line| format!(r#"Line("main.hcl:{line}") {{"input"}}"#));
+        assert_eq!(shown(merged, vec![]), lines);
     }
 
     #[test]

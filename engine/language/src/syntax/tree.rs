@@ -35,6 +35,11 @@ impl Expr {
     pub fn span(&self) -> Span {
         Span::new(self.source, self.node.span().unwrap_or_default())
     }
+
+    /// Returns true if the expression only passes on another value, like `local.members`.
+    pub fn is_reference(&self) -> bool {
+        self.node.as_traversal().is_some_and(|traversal| traversal.expr.is_variable())
+    }
 }
 
 /// Parses a whole file.
