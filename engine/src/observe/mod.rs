@@ -391,6 +391,10 @@ fn lookups(
         if targeting.hosts_missing_from(&lookup.addr).is_some() {
             lookup.asks.retain(|ask| !targeting.missing_hosts().contains(&ask.host));
         }
+        // A lost host must not hide what has happened to the others, such as a reinstallation.
+        if inputs.registry.spans_hosts(&lookup.addr) && desired.objects.contains_key(&lookup.addr) {
+            lookup.asks.retain(|ask| !targeting.is_lost(&ask.host));
+        }
     }
     lookups.retain(|lookup| lookup.asks.iter().all(|ask| !observed.failed.contains_key(&ask.host)));
     // Query the configured hosts first. Their machine IDs show whether a host in the state is a

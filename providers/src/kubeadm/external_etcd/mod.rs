@@ -416,7 +416,7 @@ impl Case {
     }
 
     /// Returns the current `--etcd-servers` of each node, and what kubeadm gives the new nodes. A
-    /// later plan relies on this record if it cannot refresh, because a node is lost.
+    /// later plan relies on this record for a node that it cannot reach.
     fn servers_before_restarts(&self) -> BTreeMap<String, String> {
         let mut servers = self.etcd_servers.clone();
         for (name, node) in self.wanted.real_nodes() {
