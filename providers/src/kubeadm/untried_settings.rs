@@ -9,12 +9,14 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
+use quorate_engine::value::Value;
 
+use super::cluster::ControlPlaneAttrs;
 use super::component::Component;
 use super::declared::Declared;
 use super::{CLUSTER, join, node_config, sets_up_node};
 use crate::host::files;
-use crate::kube::fields;
+use crate::kube::fields::{self, Fields};
 
 /// Returns an error for each control plane that a node would join with untried settings.
 pub(crate) fn check(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
@@ -32,7 +34,8 @@ fn check_cluster(plan: &ScheduledPlan<'_>, cluster: &ScheduledObject<'_>) -> Opt
     let joining = joins.filter_map(|object| join::control_plane_name(object.after?)).next()?;
     let wanted = Declared::of(cluster.after?).ok()?;
     let running = objects.filter_map(running_settings);
-    let untried = running.map(|settings| untried_fields(&settings, &wanted));
+    let uploaded = cluster.before.and_then(config_map_fields);
+    let untried = running.map(|settings| untried_fields(&settings, &wanted, uploaded.as_ref()));
     // One node that runs with the settings proves them.
     let untried = untried.min_by_key(BTreeSet::len)?;
     if untried.is_empty() {
@@ -61,10 +64,29 @@ fn running_settings(object: &ScheduledObject<'_>) -> Option<Declared> {
     Declared::of(before).ok()
 }
 
+/// Returns the settings in the ConfigMaps, if an API server has returned them.
+fn config_map_fields(cluster: &Value) -> Option<Fields> {
+    ControlPlaneAttrs::of(cluster).observed()?.into_values().find_map(|node| node.fields)
+}
+
 /// Returns the fields that differ, and that could stop a component or the kubelet.
-fn untried_fields(running: &Declared, wanted: &Declared) -> BTreeSet<String> {
+///
+/// One that is `uploaded` already does not count. A rebuild that was interrupted after
+/// `kubeadm init` has tried it, but has not recorded that for the node.
+fn untried_fields(
+    running: &Declared,
+    wanted: &Declared,
+    uploaded: Option<&Fields>,
+) -> BTreeSet<String> {
+    let is_uploaded = |path: &str, value: Option<&String>| {
+        uploaded.is_some_and(|uploaded| uploaded.get(path) == value)
+    };
+    let (of_cluster, of_kubelets) = (wanted.cluster_fields(), wanted.kubelet_fields());
     let mut untried = BTreeSet::new();
-    for path in fields::differing(&running.cluster_fields(), &wanted.cluster_fields()) {
+    for path in fields::differing(&running.cluster_fields(), &of_cluster) {
+        if is_uploaded(path, of_cluster.get(path)) {
+            continue;
+        }
         // A new node often needs a name of its own, and a name stops nothing.
         if fields::is_in(path, "apiServer.certSANs") {
             continue;
@@ -73,8 +95,10 @@ fn untried_fields(running: &Declared, wanted: &Declared) -> BTreeSet<String> {
             untried.insert(path.to_owned());
         }
     }
-    for path in fields::differing(&running.kubelet_fields(), &wanted.kubelet_fields()) {
-        untried.insert(format!("{path} for the kubelets"));
+    for path in fields::differing(&running.kubelet_fields(), &of_kubelets) {
+        if !is_uploaded(&format!("kubelet.{path}"), of_kubelets.get(path)) {
+            untried.insert(format!("{path} for the kubelets"));
+        }
     }
     untried
 }
