@@ -25,7 +25,7 @@ impl<O: Operator> Restoring<'_, O> {
             let written_by = self.kubernetes_version_of(snapshot).await;
             let target = found.version_after_restore(&configured);
             match restored_data::check(written_by.as_deref(), target) {
-                Ok(warning) => warnings.extend(warning),
+                Ok(warning) => warnings.extend(snapshot.precedes_kubernetes().or(warning)),
                 Err(error) if self.request.is_etcd_only => warnings.push(error.as_warning()),
                 Err(mut error) => {
                     error.detail += " Nothing was changed.";

@@ -98,7 +98,7 @@ impl Cluster {
 
     /// Restores [`SNAPSHOT`], and returns the warnings, or else the errors.
     async fn restore(&self, version: &str, is_etcd_only: bool) -> Result<String, String> {
-        let snapshot = Some(Snapshot { path: SNAPSHOT.into(), ..self.bench.snapshot(1) });
+        let snapshot = Some(Snapshot { path: SNAPSHOT.into(), ..self.bench.snapshot(2) });
         let request =
             |_: &ClusterToRestore| Request { snapshot, is_etcd_only, ..Request::default() };
         let mut session = Session::default();

@@ -146,7 +146,7 @@ async fn healthy_source(
 }
 
 /// Returns true if `git add` would pick up a file.
-fn is_visible_to_git(path: &Path) -> bool {
+pub(super) fn is_visible_to_git(path: &Path) -> bool {
     let Ok(path) = path.canonicalize() else { return false };
     let Some(directory) = path.parent() else { return false };
     let mut git = audit::git();
@@ -296,6 +296,11 @@ fn verify(
             }
             kept => kept?,
         }
+        if !control_planes.is_empty()
+            && let Some(warning) = snapshot.precedes_kubernetes()
+        {
+            context.diagnostics.push(warning);
+        }
         let trial = verification(hosts, &locked, host, &snapshot).await?;
         let restored =
             load(context, hosts, interrupts, &mut locked, &trial, &snapshot, hash).await?;
@@ -360,7 +365,10 @@ fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop
         }
         Some(why) => {
             let detail = format!("{why} A changed value would go unnoticed, so this is no proof.");
-            context.diagnostics.push(Diagnostic::warning("Snapshot is unconfirmed", detail));
+            let help = "It can be restored all the same. A local file never has such a hash. For \
+                        a proof, verify a scheduled snapshot on its host or in its bucket.";
+            let warning = Diagnostic::warning("Snapshot is unconfirmed", detail);
+            context.diagnostics.push(warning.help(help));
         }
     }
     Ok(Exit::Success)

@@ -57,6 +57,18 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Warns if nothing had been written yet, for a cluster that Kubernetes uses. The first
+    /// scheduled snapshots are like that, because the job is tried before `kubeadm init`.
+    pub fn precedes_kubernetes(&self) -> Option<Diagnostic> {
+        if self.revision > 1 {
+            return None;
+        }
+        let detail = "It is from before Kubernetes was created. Restoring it would delete every \
+                      object, including the nodes.";
+        let help = help!("If etcd has quorum, save a new one with `{}`.", Quorate::SnapshotSave);
+        Some(Diagnostic::warning("Snapshot is empty", detail).help(help))
+    }
+
     /// Reads a snapshot in chunks and verifies its integrity.
     ///
     /// # Errors
