@@ -1,6 +1,7 @@
 //! The layout that `init` writes: each machine is an etcd member and a node that takes pods.
 
 use quorate_engine::scope::Goal;
+use quorate_engine::world::Op;
 use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::restore::{ClusterToRestore, Request};
 use quorate_simulator::{API_SERVER, fake_hosts};
@@ -107,6 +108,18 @@ impl Cluster {
             let manifest = read(&self.host(name), API_SERVER);
             assert!(manifest.contains(&format!("={}\n", urls.join(","))), "{name}: {manifest}");
         }
+    }
+
+    /// Restores a snapshot at revision 1, and returns the warnings, or else the errors.
+    async fn rebuild_shared(&self, hcl: &str, powered_off: &[&str]) -> Result<String, String> {
+        let path = "../operations/src/backup/snapshot_file/testdata/150-keys.db".into();
+        let snapshot = Some(Snapshot { path, ..self.bench.snapshot(1) });
+        let powered_off = powered_off.iter().map(ToString::to_string).collect();
+        let request =
+            |_: &ClusterToRestore| Request { snapshot, powered_off, ..Request::default() };
+        let mut session = Session::default();
+        let is_complete = self.bench.run_restore(hcl, request, &mut session).await;
+        if is_complete { Ok(text(&session.warnings)) } else { Err(text(&session.diagnostics)) }
     }
 
     #[track_caller]
@@ -220,20 +233,52 @@ async fn cluster_is_rebuilt_while_one_machine_is_off() {
         for name in ALL.into_iter().filter(is_off) {
             cluster.power_off(name);
         }
-        let path = "../operations/src/backup/snapshot_file/testdata/150-keys.db".into();
-        let snapshot = Some(Snapshot { path, ..cluster.bench.snapshot(1) });
-        let powered_off = THREE.into_iter().filter(is_off).map(str::to_owned).collect();
-        let request =
-            |_: &ClusterToRestore| Request { snapshot, powered_off, ..Request::default() };
-        let mut session = Session::default();
-        let is_complete = cluster.bench.run_restore(&config(names), request, &mut session).await;
-        assert!(is_complete, "{}", text(&session.diagnostics));
+        let powered_off: Vec<&str> = THREE.into_iter().filter(is_off).collect();
+        cluster.rebuild_shared(&config(names), &powered_off).await.unwrap();
         assert_eq!(cluster.simulation.api_servers().into_values().collect::<Vec<_>>(), [true; 2]);
 
         cluster.power_on(off);
         cluster.converge(names).await;
         assert_eq!(read(&cluster.host(off), CA_KEY), key);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_is_rebuilt_on_two_reinstalled_machines_and_a_new_one() {
+    let cluster = Cluster::shared().await;
+    for name in THREE {
+        cluster.reinstall(name);
+    }
+    cluster.power_off("cp0");
+    let warnings = cluster.rebuild_shared(&config(&REPLACED), &["cp0"]).await.unwrap();
+    assert!(warnings.contains("Snapshot is empty"), "{warnings}");
+    assert_eq!(cluster.simulation.api_servers().into_values().collect::<Vec<_>>(), [true; 3]);
+    cluster.converge(&REPLACED).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn rebuild_with_settings_that_the_state_lacks_is_resumed_after_its_first_node() {
+    let hcl = config(&THREE).replace("profiling = false }", "profiling = false, v = 2 }");
+    let hcl = hcl.replace("{ tlsCipherSuites", "{ maxPods = 50, tlsCipherSuites");
+    let lost = async || {
+        let cluster = Cluster::shared().await;
+        for name in THREE {
+            cluster.reinstall(name);
+            cluster.host(name).world().done.clear();
+        }
+        cluster
+    };
+    let complete = lost().await;
+    complete.rebuild_shared(&hcl, &[]).await.unwrap();
+    let prepares_join = |op: &Op| matches!(op, Op::WriteFile { path, .. } if path == CA_KEY);
+    let step = complete.host("cp1").world().done.iter().position(prepares_join).unwrap();
+
+    let cluster = lost().await;
+    cluster.host("cp1").fault(step, HostFault::Drop);
+    cluster.rebuild_shared(&hcl, &[]).await.unwrap_err();
+    cluster.apply(&hcl).await.unwrap();
+    assert_eq!(cluster.simulation.api_servers().into_values().collect::<Vec<_>>(), [true; 3]);
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
 }
 
 #[tokio::test(start_paused = true)]
