@@ -91,8 +91,12 @@ async fn each_step_of_a_rotation_takes_effect_or_is_refused_with_the_next_one() 
         assert_contains(&cluster.refusal(&declare("new old")).await, "cp0 cannot read it yet");
         step(&mut cluster, &declare("old new")).await;
         assert_contains(&cluster.refusal(&declare("new")).await, "still writes with it");
+        let warnings = text(&cluster.bench.plan(&declare("new old")).await.diagnostics);
+        assert_contains(&warnings, "The secrets in etcd stay encrypted with");
         step(&mut cluster, &declare("new old")).await;
-        assert_contains(&cluster.refusal(&declare("new")).await, REWRITE);
+        let refused = cluster.refusal(&declare("new")).await;
+        assert_contains(&refused, ":old cannot be removed");
+        assert_contains(&refused, REWRITE);
         cluster.simulation.rewrite_secrets("infra2");
         step(&mut cluster, &declare("new")).await;
         assert_contains(&cluster.refusal(&config("")).await, "Cannot drop all encryption keys");
@@ -260,6 +264,8 @@ async fn host_file_and_invalid_declarations_are_refused() {
         (config(FLAG) + &host_file, "cannot be a host_file"),
         (own("old").replace("sensitive", ""), "would be stored in plaintext"),
         (own("old").replace("aescbc", "aes"), "Entry 1"),
+        // Its secret has 24 bytes, which is enough only for AES.
+        (own("old").replace("aescbc", "secretbox"), "Entry 1"),
         (own("old").replace("files =", &(names("a") + "files =")), "in only one way"),
         (generated("a a"), "listed twice"),
     ] {

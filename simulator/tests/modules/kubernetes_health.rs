@@ -225,6 +225,22 @@ async fn broken_node_goes_first_and_must_work_before_a_healthy_one_changes() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn report_on_the_previous_process_does_not_pass_the_gate() {
+    for (query, why) in [
+        (r#""Executable":"kubelet""#, "the new kubelet has yet to report"),
+        (r#""pod":"kube-scheduler"#, "has yet to report on the new process"),
+    ] {
+        let cluster = Cluster::new().await;
+        let process = RunningProcess { age: Duration::from_secs(20), stall: None };
+        let runs = Runs { process: Some(process), ..Runs::default() };
+        cluster.reply(CP0, query, Reply::Runs(Box::new(runs)));
+        cluster.expect(&[]).await;
+        assert_contains(&cluster.rolled_back(&flag("apiServer", "v = 2"), "cp0").await, why);
+        assert!(!cluster.has_changed(CP1));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn outage_blocks_neither_a_renewal_nor_a_repair_of_etcd() {
     const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
     const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
@@ -428,6 +444,12 @@ async fn certificate_without_the_name_of_the_endpoint_is_an_outage() {
     }
     let outage = cluster.expect(&["kubernetes_down", "endpoint_unreachable"]).await;
     assert_contains(&outage, "not valid for this name");
+
+    // Unlike a timeout, it needs no working API server to compare with.
+    for host in [CP0, CP1] {
+        cluster.reply(host, READYZ, Reply::failed("timed out"));
+    }
+    assert!(names_in(&status(&cluster.bench).await).contains(&"endpoint_unreachable"));
 }
 
 /// <https://github.com/kube-vip/kube-vip/issues/309>

@@ -231,3 +231,27 @@ pub(super) fn single_providers(entry: &Json) -> Vec<Json> {
     }
     providers
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stand_only_for_secrets_that_may_also_be_plaintext() {
+        let key = |name: &str| match name {
+            IDENTITY => Key::identity(),
+            _ => Key { name: format!("aescbc:{name}"), fingerprint: Some(name.to_owned()) },
+        };
+        for (resource, keys, expected) in [
+            (SECRETS, "new old identity", Some("new old")),
+            (SECRETS, "identity old", Some("identity old")),
+            (SECRETS, "old", None),
+            ("configmaps", "old identity", None),
+        ] {
+            let keys = keys.split(' ').map(key).collect();
+            let layout = Layout(vec![Entry { resources: vec![resource.to_owned()], keys }]);
+            let names = layout.as_names().map(|names| names.join(" "));
+            assert_eq!(names.as_deref(), expected, "{layout:?}");
+        }
+    }
+}

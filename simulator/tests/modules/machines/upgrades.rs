@@ -138,6 +138,8 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
     assert_eq!(staging.filter(|step| step.contains("images pull")).count(), NODES.len());
 
     cluster.assert_at(NEW, &NODES);
+    // kubeadm's own health checks fail without a CNI.
+    assert_eq!(cluster.runs_of("cp0", "-errors=ControlPlaneNodesReady,CreateJob"), 1);
     assert_contains(&manifest, "--encryption-provider-config");
     assert_eq!(read(&cluster.host("cp1"), API_SERVER), manifest.replace(OLD, NEW));
     assert_eq!(cluster.bench.plan(&at(NEW)).await.changes, NONE);
