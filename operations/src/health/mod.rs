@@ -20,7 +20,7 @@ pub mod preflight;
 mod problem;
 mod process_checks;
 pub(super) mod quorum;
-mod recommendations;
+pub mod recommendations;
 pub mod report;
 mod stale_ca_keys;
 mod start_checks;

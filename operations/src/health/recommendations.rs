@@ -17,6 +17,8 @@ use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
 use super::view::View;
 
+const OUT_OF_SUPPORT: &str = "Kubernetes release is out of support";
+
 /// Six months, in seconds. Kubernetes has a new minor version every four.
 const MAX_AGE_OF_RELEASES: i64 = 183 * 24 * 60 * 60;
 
@@ -49,6 +51,22 @@ pub(super) fn kubernetes_end_of_life(view: &View<'_>) -> Vec<Problem> {
 }
 
 fn out_of_support(node: &str, minor: u32, now: i64) -> Option<Problem> {
+    let detail = format!("{node} runs {}", unsupported_release(minor, now)?);
+    let help = format!("Upgrade one minor version at a time, starting with 1.{}.", minor + 1);
+    Some(Problem::new(OUT_OF_SUPPORT, detail, help))
+}
+
+/// Warns about the Kubernetes `version` of a cluster that does not exist yet, if it is out of
+/// support at the Unix time `now`.
+pub fn new_cluster_out_of_support(version: &str, now: i64) -> Option<Diagnostic> {
+    let release = unsupported_release(minor_of(version)?, now)?;
+    let help = "Set a later `kubernetes_version` before the first apply. docs/requirements.md has \
+                the tested ones.";
+    Some(Diagnostic::warning(OUT_OF_SUPPORT, format!("The cluster would run {release}")).help(help))
+}
+
+/// Describes a release whose support has ended, to complete a sentence.
+fn unsupported_release(minor: u32, now: i64) -> Option<String> {
     // A release that is older than the table has lost its support before the first entry.
     let (listed, last_day) = RELEASES.kubernetes_support.range(minor..).next()?;
     let today = format!("{:.10}", rfc3339(now));
@@ -56,12 +74,10 @@ fn out_of_support(node: &str, minor: u32, now: i64) -> Option<Problem> {
         return None;
     }
     let when = if *listed == minor { "on" } else { "before" };
-    let detail = format!(
-        "{node} runs Kubernetes 1.{minor}, whose support ended {when} {last_day}. It gets no more \
-         security fixes."
-    );
-    let help = format!("Upgrade one minor version at a time, starting with 1.{}.", minor + 1);
-    Some(Problem::new("Kubernetes release is out of support", detail, help))
+    Some(format!(
+        "Kubernetes 1.{minor}, whose support ended {when} {last_day}. It gets no more security \
+         fixes."
+    ))
 }
 
 /// Without this, the absence of advisories would look like good news for ever.
@@ -130,6 +146,8 @@ mod tests {
         assert!(out_of_support("cp0", 33, JUNE_29_2026 - 1).is_none());
         for (minor, has_ended) in [(20, true), (33, true), (34, false), (99, false)] {
             assert_eq!(out_of_support("cp0", minor, JUNE_29_2026).is_some(), has_ended, "{minor}");
+            let of_new_cluster = new_cluster_out_of_support(&format!("1.{minor}.0"), JUNE_29_2026);
+            assert_eq!(of_new_cluster.is_some(), has_ended, "{minor}");
         }
     }
 

@@ -13,6 +13,7 @@ use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
 use quorate_operations::health::preflight;
+use quorate_operations::health::recommendations::new_cluster_out_of_support;
 use quorate_providers::host::routes::{self, Route};
 use quorate_providers::modules::{Runner, runner_for};
 use quorate_providers::release::DEFAULT_VERSION;
@@ -21,6 +22,7 @@ use super::kubernetes::KubernetesArgs;
 use super::layout::{HARDENING, HARDENING_FILE, Layout};
 use crate::commands::status::ssh_host;
 use crate::files::releases;
+use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::run::session::with_hosts;
 
@@ -199,6 +201,9 @@ fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Re
         format!("Created {HARDENING_FILE}, with the audit log and other CIS settings."),
     ] {
         context.ui.line(line)?;
+    }
+    if let Some(warning) = new_cluster_out_of_support(version, now()) {
+        context.diagnostics.push(warning);
     }
     Ok(())
 }
