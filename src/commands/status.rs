@@ -181,6 +181,10 @@ pub fn recorded_clusters(state: &State) -> Vec<Value> {
     state.values_of("etcd_cluster", &registry())
 }
 
+/// The advice for a command that finds an empty state.
+pub const WHERE_THE_STATE_IS: &str = "Run the command where the cluster was applied. A clone has \
+                                      the state only with a remote backend; see docs/ci-cd.md.";
+
 /// Returns the hosts of all members in the state.
 pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
     let hosts = MemberHost::all(state, &registry());
@@ -188,8 +192,8 @@ pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
         let diagnostic =
             Diagnostic::error("No members found", "The state contains no etcd members.");
         let help = help!(
-            "Run the command in the cluster's directory. If the cluster has none, start from a \
-             host that runs a member:\n  {}\n  {}",
+            "{WHERE_THE_STATE_IS} If the cluster has no state anywhere, start from a host that \
+             runs a member:\n  {}\n  {}",
             Quorate::Status.with(Argument::Host("root@10.0.0.6".into())),
             Quorate::Adopt.with("root@10.0.0.6")
         );
