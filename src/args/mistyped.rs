@@ -19,7 +19,7 @@ const TERRAFORM_ONLY: [(&str, &str); 9] = [
 ];
 
 /// Commands that etcd operators may guess, each with the way to perform that task.
-const ETCD_TASKS: [(&[&str], &str); 16] = [
+const ETCD_TASKS: [(&[&str], &str); 17] = [
     (&["backup", "save"], "run \"quorate snapshot save\"; see docs/backup-and-restore.md"),
     (&["snapshot restore"], "run \"quorate restore FILE\"; see docs/backup-and-restore.md"),
     (&["snapshot status", "verify"], "to check a snapshot, run \"quorate snapshot verify FILE\""),
@@ -51,6 +51,7 @@ const ETCD_TASKS: [(&[&str], &str); 16] = [
     (&["revoke", "cert revoke"], "add it to \"revoked_serials\"; see docs/certificates.md"),
     (&["patch", "drain"], "run \"quorate reboot\"; see docs/restart-and-reboot.md"),
     (&["diff", "drift"], "run \"quorate plan\"; see docs/drift.md"),
+    (&["kubeconfig"], "run \"quorate kubernetes kubeconfig FILE\"; see docs/kubernetes.md"),
     (&["unlock"], "run \"quorate force-unlock ID\"; see docs/troubleshooting.md"),
     (
         &["put", "del", "watch", "txn", "lease", "auth", "ctl", "exec"],

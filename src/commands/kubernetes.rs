@@ -9,6 +9,8 @@ use quorate_engine::value::Value;
 use quorate_operations::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
+use super::snapshot::is_visible_to_git;
+use super::status::WHERE_THE_STATE_IS;
 use crate::backend::audit;
 use crate::files::atomic_file;
 use crate::keys::identity::now;
@@ -69,6 +71,12 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
         atomic_file::create_dir(path, &files)
     };
     written.map_err(|error| not_written(path, &error))?;
+    if path.is_file() && is_visible_to_git(path) {
+        let detail = format!("{} has a certificate that cannot be revoked.", path.display());
+        let warning = Diagnostic::warning("Kubeconfig is not ignored by Git", detail);
+        let help = "Move the file out of the repository, or add it to .gitignore.";
+        context.diagnostics.push(warning.help(help));
+    }
     let path = path.display();
     context.ui.line(format_args!(
         "Wrote {path}{validity}. Anyone who can read it controls the cluster."
@@ -92,6 +100,7 @@ fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value
     }
     let help = match &matching[..] {
         [only] => return Ok(only.clone()),
+        [] if state.objects.is_empty() => WHERE_THE_STATE_IS,
         [] => "Apply the module `builtin:control-plane`, or `capture_kubernetes_keys = true`.",
         _ => "Select one with -target=module.NAME.",
     };

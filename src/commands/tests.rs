@@ -145,6 +145,7 @@ fn guessed_commands_point_to_a_command_and_an_existing_page() {
         ("member add x", "apply"),
         ("deploy", "init"),
         ("drift", "plan"),
+        ("kubeconfig", "kubernetes kubeconfig FILE"),
         ("unlock", "force-unlock ID"),
         ("put a b", "etcdctl ARGS"),
         ("certs", "cert issue NAME"),
