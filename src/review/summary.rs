@@ -259,7 +259,11 @@ impl ClusterSummary {
         let in_progress =
             if rotates_ca { Vec::new() } else { unfinished_rotations(&members, &objects) };
         let is_involved = plan.involved_members.iter().any(|member| member.module == *module);
-        if !is_involved && changes.is_empty() && in_progress.is_empty() {
+        // "No changes" must not hide that the next failure may cost the quorum.
+        let mut skipped = plan.unreached.iter().flat_map(|host| &host.objects);
+        let lacks_member = skipped.any(|addr| addr.module == *module && is_member(addr));
+        let needs_condition = is_involved || (lacks_member && probed.is_some());
+        if !needs_condition && changes.is_empty() && in_progress.is_empty() {
             return None;
         }
 

@@ -349,6 +349,15 @@ async fn a_host_replaces_a_dead_one() {
 }
 
 #[tokio::test]
+async fn plan_without_changes_says_what_the_loss_of_one_host_leaves() {
+    let cluster = SimulatedCluster::running().await;
+    cluster.simulation.kill("infra2");
+    cluster.fakes[2].world().fault = Some((0, HostFault::Unreachable));
+    let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
+    assert!(plan.contains("2 of 3 voting members healthy, tolerates no failures"), "{plan}");
+}
+
+#[tokio::test]
 async fn loss_of_two_hosts_ends_with_the_way_to_recover() {
     let cluster = SimulatedCluster::running().await;
     for (index, name) in [(1, "infra1"), (2, "infra2")] {
