@@ -153,7 +153,7 @@ impl KubernetesSummary {
 
     /// Records that the cluster's etcd is or becomes unavailable, which no spare API server hides.
     pub fn add_downtime_of_etcd(&mut self) {
-        let sentence = "The Kubernetes API is unavailable whenever its etcd is";
+        let sentence = "The Kubernetes API has the same downtime as its etcd";
         self.downtime.get_or_insert_with(|| sentence.to_owned());
     }
 
