@@ -157,7 +157,12 @@ fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
             Action::Forget => (ChangeKind::StopManaging, "Stop managing"),
             _ => return None,
         };
-        Some((action, text(change.after().or(change.before())?, "node_name")?))
+        let names = [change.before(), change.after()].map(|node| text(node?, "node_name"));
+        let name = match names {
+            [Some(old), Some(new)] if old != new => format!("{old} with {new}"),
+            [old, new] => new.or(old)?.to_owned(),
+        };
+        Some((action, name))
     });
     let mut lines = Vec::new();
     for ((kind, verb), names) in grouped(nodes) {
