@@ -53,6 +53,7 @@ pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> Vec<Row> {
     };
     let show = |name: &Text, before: Option<&Value>, after: Option<&Value>| match detail {
         _ if before == after => Show::Hidden,
+        _ if is_observation(object, name, [before, after]) => Show::Hidden,
         Detail::Brief if is_hidden(object, goal, name, [before, after]) => Show::Hidden,
         _ => Show::Full,
     };
@@ -62,6 +63,14 @@ pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> Vec<Row> {
         rows.iter_mut().for_each(|row| row.mark = Mark::Same);
     }
     rows
+}
+
+/// Returns true for what a refresh has found, and whose difference is not a change. The state does
+/// not keep all of it, which would look like the removal of settings and keys.
+fn is_observation(object: &PlannedObject, name: &str, values: [Option<&Value>; 2]) -> bool {
+    let [old, new] = values.map(|value| value.unwrap_or(&Value::NULL));
+    let Some(attr) = attr(&object.addr.block.kind, name) else { return false };
+    attr.is_internal && (attr.same)(old, new)
 }
 
 /// Returns true if a brief plan omits an attribute with these old and new values.

@@ -1,5 +1,7 @@
 //! The summary gives a running Kubernetes cluster its own changes, order and downtime.
 
+use quorate::review::Detail;
+use quorate::view::{ViewOptions, plan};
 use quorate_engine::scope::Goal;
 
 use crate::golden;
@@ -112,6 +114,27 @@ async fn changes_of_nodes_have_an_order_and_a_downtime() {
         golden(&format!("kubernetes-{name}"), summary(&plan));
         assert!(goal == Goal::Destroy || !plan.contains("outside of etcd"), "{plan}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn renamed_worker_is_summarized_with_both_names() {
+    let cluster = running(&hcl("")).await;
+    let renamed = hcl("").replace("w2 =", "w3 =");
+    let renamed = renamed.replace("all[name]", r#"all[name == "w3" ? "w2" : name]"#);
+    let plan = cluster.plan(&renamed, Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("Replace the node w2 with w3"), "{plan}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn verbose_plan_does_not_show_observations_as_removals() {
+    let cluster = running(&hcl("")).await;
+    let made = cluster.run(&hcl(AUDIT), Goal::Converge, NOW, false).await;
+    let verbose = ViewOptions::new(false, 80).with(Detail::Full);
+    let mut out = Vec::new();
+    plan::render(&made.planning.unwrap().plan, verbose, &mut out).unwrap();
+    let text = String::from_utf8(out).unwrap();
+    assert!(text.contains(r#"~ resource "kubeadm_cluster""#), "{text}");
+    assert!(!text.contains("-> null"), "{text}");
 }
 
 #[tokio::test(start_paused = true)]
