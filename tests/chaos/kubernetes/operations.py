@@ -118,6 +118,7 @@ def worker(cluster: KubernetesCluster, rng: Random) -> str | None:
 def rebuild(cluster: KubernetesCluster, rng: Random) -> Intent:
     """Restores onto new machines. With a snapshot from before the upgrade, that is its rollback."""
     configuration = cluster.configuration
+    changes_address = rng.random() < 0.5
     intent = operations.restore_local_file(cluster, rng)
     lost_hosts = configuration.hosts
     release = intent.restores.configuration.release
@@ -126,6 +127,11 @@ def rebuild(cluster: KubernetesCluster, rng: Random) -> Intent:
         lost_hosts += configuration.workers.values()
         cluster.snapshots = [intent.restores]
         cluster.run_or_fail(["init"])
+    replacement = after_loss(replace_machine)(cluster, rng) if changes_address else None
+    if replacement:
+        lost_hosts.remove(replacement.dead_host)
+        text = f"{intent.description}, while {replacement.description}"
+        intent = dataclasses.replace(intent, description=text, dead_host=replacement.dead_host)
     for host in lost_hosts:
         host.power_off()
     cluster.reinstall(lost_hosts)
