@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
-use quorate_engine::value::Value;
 
 use super::cluster::ControlPlaneAttrs;
 use super::component::Component;
@@ -33,8 +33,8 @@ fn check_cluster(plan: &ScheduledPlan<'_>, cluster: &ScheduledObject<'_>) -> Opt
     let joins = objects.clone().filter(|object| runs_kubeadm(object));
     let joining = joins.filter_map(|object| join::control_plane_name(object.after?)).next()?;
     let wanted = Declared::of(cluster.after?).ok()?;
-    let running = objects.filter_map(running_settings);
-    let uploaded = cluster.before.and_then(config_map_fields);
+    let running = objects.clone().filter_map(running_settings);
+    let uploaded = tried_config_maps(cluster, objects, &wanted);
     let untried = running.map(|settings| untried_fields(&settings, &wanted, uploaded.as_ref()));
     // One node that runs with the settings proves them.
     let untried = untried.min_by_key(BTreeSet::len)?;
@@ -64,22 +64,36 @@ fn running_settings(object: &ScheduledObject<'_>) -> Option<Declared> {
     Declared::of(before).ok()
 }
 
-/// Returns the settings in the ConfigMaps, if an API server has returned them.
-fn config_map_fields(cluster: &Value) -> Option<Fields> {
-    ControlPlaneAttrs::of(cluster).observed()?.into_values().find_map(|node| node.fields)
+/// Returns the digests of the fields in the ConfigMaps, if a node has tried those. A rebuild that
+/// was interrupted after `kubeadm init` has, but has not recorded that for the node.
+fn tried_config_maps<'p>(
+    cluster: &ScheduledObject<'_>,
+    objects: impl Iterator<Item = &'p ScheduledObject<'p>>,
+    wanted: &Declared,
+) -> Option<Fields> {
+    let before = cluster.before?;
+    // No apply has had these settings, so only an edit can have put them there.
+    if !untried_fields(&Declared::of(before).ok()?, wanted, None).is_empty() {
+        return None;
+    }
+    // A change of a running node uploads the kubelets' settings before it tries them.
+    let nodes = objects.filter(|object| object.kind() == "kubeadm_node");
+    if nodes.filter_map(|node| node.before).any(node_config::has_unfinished_change) {
+        return None;
+    }
+    ControlPlaneAttrs::of(before).observed()?.into_values().find_map(|node| node.summary.settings)
 }
 
-/// Returns the fields that differ, and that could stop a component or the kubelet.
-///
-/// One that is `uploaded` already does not count. A rebuild that was interrupted after
-/// `kubeadm init` has tried it, but has not recorded that for the node.
+/// Returns the fields that differ, and that could stop a component or the kubelet. Those with the
+/// same digest in `uploaded` do not count.
 fn untried_fields(
     running: &Declared,
     wanted: &Declared,
     uploaded: Option<&Fields>,
 ) -> BTreeSet<String> {
     let is_uploaded = |path: &str, value: Option<&String>| {
-        uploaded.is_some_and(|uploaded| uploaded.get(path) == value)
+        let digest = value.map(|value| sha256_hex(value.as_bytes()));
+        uploaded.is_some_and(|uploaded| uploaded.get(path) == digest.as_ref())
     };
     let (of_cluster, of_kubelets) = (wanted.cluster_fields(), wanted.kubelet_fields());
     let mut untried = BTreeSet::new();

@@ -282,6 +282,28 @@ async fn rebuild_with_settings_that_the_state_lacks_is_resumed_after_its_first_n
 }
 
 #[tokio::test(start_paused = true)]
+async fn no_node_joins_with_a_setting_that_was_only_uploaded() {
+    let hcl = config(&THREE).replace("{ tlsCipherSuites", "{ maxPods = 50, tlsCipherSuites");
+    let complete = Cluster::shared().await;
+    complete.host("cp0").world().done.clear();
+    complete.apply(&hcl).await.unwrap();
+    let uploads = |op: &Op| op.to_string().contains("upload-config");
+    let upload = complete.host("cp0").world().done.iter().position(uploads).unwrap();
+
+    let interrupted = Cluster::shared().await;
+    interrupted.host("cp0").world().done.clear();
+    interrupted.host("cp0").fault(upload + 1, HostFault::Drop);
+    interrupted.apply(&hcl).await.unwrap_err();
+    let edited = Cluster::shared().await;
+    edited.simulation.set_config_maps(complete.simulation.config_maps());
+    for cluster in [interrupted, edited] {
+        assert_eq!(cluster.simulation.config_maps(), complete.simulation.config_maps());
+        cluster.reinstall("cp2");
+        assert_fails(cluster.apply(&hcl).await, &["maxPods for the kubelets"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn plan_that_exposes_the_data_to_kubeadm_reset_warns() {
     const WARNING: &str = "kubeadm reset would delete etcd data";
     let cluster = Cluster::shared().await;
