@@ -70,7 +70,7 @@ pub fn changed(object: &PlannedObject, goal: Goal, detail: Detail) -> Vec<Row> {
 fn is_observation(object: &PlannedObject, name: &str, values: [Option<&Value>; 2]) -> bool {
     let [old, new] = values.map(|value| value.unwrap_or(&Value::NULL));
     let Some(attr) = attr(&object.addr.block.kind, name) else { return false };
-    attr.is_internal && (attr.same)(old, new)
+    attr.is_internal && attr.role == Role::Computed && (attr.same)(old, new)
 }
 
 /// Returns true if a brief plan omits an attribute with these old and new values.
