@@ -365,8 +365,8 @@ fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop
         }
         Some(why) => {
             let detail = format!("{why} A changed value would go unnoticed, so this is no proof.");
-            let help = "It can be restored all the same. A local file never has such a hash. For \
-                        a proof, verify a scheduled snapshot on its host or in its bucket.";
+            let help = "That is normal for a local file, which never has such a hash. For a proof, \
+                        verify a scheduled snapshot on its host or in its bucket.";
             let warning = Diagnostic::warning("Snapshot is unconfirmed", detail);
             context.diagnostics.push(warning.help(help));
         }
