@@ -1,5 +1,6 @@
 //! Cluster members change one at a time, in order, and a failure stops the rollout.
 
+use quorate_engine::apply::Stop;
 use quorate_engine::scope::{Extent, Goal, PlanOptions};
 
 use crate::bench::Bench;
@@ -66,6 +67,16 @@ async fn clients_are_updated_before_a_member_is_removed() {
     let log = bench.world.log.lock().unwrap().clone();
     let hosts: Vec<&str> = log.iter().map(|line| &line[..2]).collect();
     assert_eq!(hosts, ["c1", "c2", "h3"]);
+}
+
+#[tokio::test]
+async fn interrupted_run_lists_every_change_that_it_has_not_started() {
+    let mut bench = Bench::new();
+    bench.apply(&members(&ALL, "one")).await;
+    bench.stop = Stop::Finish;
+    let (_, outcome) = bench.run(&members(&ALL, "two"), Goal::Converge, true).await.unwrap();
+    let skipped = outcome.unwrap().skipped;
+    assert_eq!(skipped.len(), ALL.len(), "{skipped:?}");
 }
 
 #[tokio::test]

@@ -425,6 +425,9 @@ fn is_left_to_replace(addr: &InstanceAddr, outcome: &Outcome, locked: &LockedSta
     if !locked.state().objects.get(addr).is_some_and(is_old) {
         return false;
     }
+    if outcome.is_blocked {
+        return true;
+    }
     let failed = outcome.failed.iter().map(|(addr, _)| addr);
     let skipped = outcome.skipped.iter().map(|(addr, _)| addr);
     failed.chain(skipped).chain(&outcome.in_flight).any(|left| left == addr)

@@ -29,6 +29,7 @@ impl Coordinator<'_> {
                 self.outcome.skipped.push((self.job_addr(job, index), None));
             }
         }
+        self.skip_waiting_jobs();
         self.refresh_dependencies();
         self.record_machines();
         self.record_convergence();
@@ -46,6 +47,24 @@ impl Coordinator<'_> {
         };
         if let Err(error) = saved {
             self.outcome.store_error.get_or_insert(error);
+        }
+    }
+
+    /// Reports the changes whose turn had not come when the run was stopped. The advised command
+    /// repeats `-replace` only for the objects that the outcome lists.
+    fn skip_waiting_jobs(&mut self) {
+        let skipped = self.outcome.skipped.iter().map(|(addr, _)| addr);
+        let mut listed: HashSet<_> = skipped.chain(&self.outcome.in_flight).cloned().collect();
+        for job in 0..self.blocked.len() {
+            let Some(index) = self.index_of(job) else { continue };
+            let is_waiting = self.pending_dependencies[job] > 0 && !self.blocked[job];
+            if !is_waiting || !self.is_skipped_change(job, index) {
+                continue;
+            }
+            let addr = self.job_addr(job, index);
+            if listed.insert(addr.clone()) {
+                self.outcome.skipped.push((addr, None));
+            }
         }
     }
 

@@ -185,7 +185,7 @@ impl Coordinator<'_> {
 
     /// Returns true if a job that never starts counts as a skipped change. A replacement counts
     /// once, for its create phase, unless that is done and has left a deposed object to destroy.
-    fn is_skipped_change(&self, job: usize, index: usize) -> bool {
+    pub(super) fn is_skipped_change(&self, job: usize, index: usize) -> bool {
         let creates_object = matches!(self.schedule.graph.get(job), Job::Object(_));
         let changes = self.plan.objects[index].change.action() != Action::NoOp;
         changes && (creates_object || self.deposed.contains_key(&index))

@@ -347,6 +347,7 @@ pub struct Bench {
     pub store: FileStore,
     pub world: Arc<Memory>,
     pub events: Arc<dyn Events>,
+    pub stop: Stop,
     _dir: Option<tempfile::TempDir>,
 }
 
@@ -357,7 +358,7 @@ impl Bench {
         let disk = disk.clone();
         let store = FileStore::on(Arc::new(disk.clone()), "/work/state.json");
         let world = Arc::new(Memory { files, disk: Some(disk), ..Memory::default() });
-        Bench { store, world, events: Arc::new(IgnoreEvents), _dir: None }
+        Bench { store, world, events: Arc::new(IgnoreEvents), stop: Stop::Run, _dir: None }
     }
 
     pub fn new() -> Bench {
@@ -366,6 +367,7 @@ impl Bench {
             store: FileStore::new(dir.path().join("state.json")),
             world: Arc::default(),
             events: Arc::new(IgnoreEvents),
+            stop: Stop::Run,
             _dir: Some(dir),
         }
     }
@@ -444,7 +446,7 @@ impl Bench {
             env: Arc::new(Seal),
             events: self.events.clone(),
             parallelism: 10,
-            stop: tokio::sync::watch::channel(Stop::Run).1,
+            stop: tokio::sync::watch::channel(self.stop).1,
         };
         let ready = revalidate(&run, (planning, schedule), &observed, &state).await;
         let outcome = apply(run, ready.map_err(|error| format!("{error:?}"))?, &mut state).await;
