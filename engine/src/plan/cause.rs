@@ -265,7 +265,8 @@ resource "terraform_data" "b" { input = "b" }
         let a = updated("module.m.terraform_data.a[\"a\"]", &["input"], None);
         assert_eq!(shown(a, vec![]), ["Variable(\"size\") {\"input\"}"]);
         let a = updated("module.m.terraform_data.a[\"a\"]", &["triggers_replace"], None);
-        assert_eq!(shown(a, vec![]), ["Line(\"main.hcl:8\") {\"triggers_replace\"}"]);
+        let line = |place| format!(r#"Line("{place}") {{"triggers_replace"}}"#);
+        assert_eq!(shown(a, vec![]), ["m/main.hcl:8", "main.hcl:8"].map(line));
         let base = updated("terraform_data.base", &["input"], None);
         assert_eq!(shown(base, vec![]), ["Line(\"main.hcl:4\") {\"input\"}"]);
     }
