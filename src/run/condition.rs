@@ -136,7 +136,28 @@ pub fn outages(clusters: &[Kubernetes], etcd: &[ClusterStatus]) -> Vec<Help> {
     clusters.iter().filter_map(line).collect()
 }
 
-/// Contacts no host that has not changed.
+/// Returns the members on the `changed` hosts. A learner serves no member list, so where no voter
+/// has changed with it, this adds the voters of its cluster that the plan has not skipped.
+fn members_to_query(
+    mut members: Vec<MemberHost>,
+    changed: &BTreeSet<Host>,
+    unreached: &[UnreachableHost],
+) -> Vec<MemberHost> {
+    let cluster_of = |member: &MemberHost| member.identity.id.clone().map(|ids| ids.cluster_id);
+    members.retain(|member| !member.is_on_directory_host);
+    let (mut queried, mut others): (Vec<_>, Vec<_>) =
+        members.into_iter().partition(|member| changed.contains(&member.host));
+    let mut without_voter: BTreeSet<_> = queried.iter().filter_map(cluster_of).collect();
+    for cluster in queried.iter().filter(|member| !member.is_learner).filter_map(cluster_of) {
+        without_voter.remove(&cluster);
+    }
+    others.retain(|member| !member.is_learner);
+    others.retain(|voter| cluster_of(voter).is_some_and(|id| without_voter.contains(&id)));
+    others.retain(|voter| unreached.iter().all(|skipped| skipped.host != voter.host));
+    queried.extend(others);
+    queried
+}
+
 async fn query_members(
     hosts: &Hosts,
     state: &State,
@@ -146,8 +167,7 @@ async fn query_members(
     interrupts: &Interrupts,
 ) -> Condition {
     let registry = registry();
-    let mut members = MemberHost::all(state, &registry);
-    members.retain(|member| changed.contains(&member.host) && !member.is_on_directory_host);
+    let members = members_to_query(MemberHost::all(state, &registry), changed, unreached);
     if members.is_empty() {
         return Condition::default();
     }
