@@ -94,7 +94,7 @@ pub(super) fn not_started(host: &str, answer: &Answer) -> WorldError {
     let known = REFUSALS.iter().find(|(words, ..)| fits(words));
     let (summary, help) = match (known, &answer.broken) {
         (Some((_, summary, help)), _) => (*summary, *help),
-        (None, Some(_)) => ("Connection lost", "Nothing was changed. Try again."),
+        (None, Some(_)) => ("Connection lost", "Try again."),
         (None, None) if output_tail.is_empty() => ("Host cannot run scripts", TOOLS),
         (None, None) => (
             "Host cannot run scripts",

@@ -203,7 +203,7 @@ pub(crate) fn complete_output<'a>(
     if !complete {
         let why = answer.broken.as_deref().unwrap_or("the script exited early");
         let detail = format!("{host}: {why}.\n{}", error::last_lines(&answer.stderr));
-        return Err(error::world("Connection lost", detail.trim_end(), "Nothing was changed."));
+        return Err(error::world("Connection lost", detail.trim_end(), "Try again."));
     }
     Ok(lines)
 }

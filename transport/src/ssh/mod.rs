@@ -255,7 +255,7 @@ impl SshShell {
                 return connect_error::refused(&self.connection, line);
             }
             let detail = format!("{}: {}.", self.connection.name, chain(&error));
-            error::world("Connection failed", detail, "Nothing was changed. Try again.")
+            error::world("Connection failed", detail, "Try again.")
         })?;
         Ok((link, child))
     }
