@@ -27,6 +27,13 @@ const FACTS: &str = include_str!("facts.sh");
 /// The maximum number of paths per command, far below any limit on arguments.
 const PATHS_AT_ONCE: usize = 400;
 
+/// The time limit of a script.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// The time limit of a script that gathers facts, as a refresh does. It gives each of five programs
+/// 20 seconds, and may hash 200 MB of Kubernetes binaries. SSH keepalives notice a dead host first.
+const LIMIT_WITH_FACTS: Duration = Duration::from_secs(180);
+
 /// Writes the script that answers queries.
 pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let word = |path: &str| sh::quote(&format!("{}{path}", scripts.root));
@@ -139,7 +146,8 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
         let begin = "compare() {\n[ -n \"$cur\" ] || return 0\n";
         commands.push(format!("{begin}{patterns}}}\nprocesses"));
     }
-    if queries.contains(&Query::Facts) {
+    let has_facts = queries.contains(&Query::Facts);
+    if has_facts {
         commands.push(format!("{FACTS}facts"));
     }
     if !evidence.is_empty() {
@@ -151,7 +159,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let cached = scripts.binaries.words(&scripts.name);
     let commands = commands.join("\n");
     let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
-    Request::new(&script, &[], Duration::from_secs(60))
+    Request::new(&script, &[], if has_facts { LIMIT_WITH_FACTS } else { LIMIT })
 }
 
 /// Returns the call that tests a requirement. Those of a start need an inspection instead.
