@@ -61,21 +61,22 @@ impl Layout<'_> {
         names(self.members) == names(&self.kubernetes.nodes)
     }
 
-    /// Returns the lines for the SSH user and for the `input` that lists the `machines`.
-    fn machines(&self, input: &str, machines: &[MemberArg]) -> Vec<String> {
+    /// Returns the lines for the SSH user and for the `input` that lists the `machines` in a `map`.
+    fn machines(&self, input: &str, machines: &[MemberArg], map: &str) -> Vec<String> {
         let user = machines.first().and_then(|machine| machine.user.as_deref());
         let mut lines = Vec::from_iter(user.map(|user| string("host_user", user)));
         if self.are_members_the_nodes() {
             lines.push(format!("{input} = local.machines"));
         } else {
-            lines.push(format!("{input} = {}", addresses(machines)));
+            lines.push(format!("{input} = {map}"));
         }
         lines
     }
 
     fn etcd_module(&self) -> String {
         let mut lines = vec![string("source", self.runner.module())];
-        lines.extend(self.machines("members", self.members));
+        // The runbooks add and remove members by line, as in a configuration without Kubernetes.
+        lines.extend(self.machines("members", self.members, &addresses_by_line(self.members)));
         if !self.etcd.etcd_package {
             lines.push(string("etcd_version", DEFAULT_VERSION));
         }
@@ -92,7 +93,7 @@ impl Layout<'_> {
             self.kubernetes;
         let mut lines =
             vec![string("source", "builtin:control-plane"), "etcd = module.etcd".into()];
-        lines.extend(self.machines("nodes", nodes));
+        lines.extend(self.machines("nodes", nodes, &addresses(nodes)));
         lines.push(if workers.is_empty() {
             "node_registration = { nodes = { taints = [] } } # the nodes take pods".to_owned()
         } else {
@@ -136,12 +137,19 @@ fn string(input: &str, value: &str) -> String {
 }
 
 fn addresses(machines: &[MemberArg]) -> String {
-    let entry = |machine: &MemberArg| string(&quoted(&machine.name), &machine.address.to_string());
-    let entries: Vec<String> = machines.iter().map(entry).collect();
-    if entries.len() > 3 {
-        return format!("{{\n{}\n}}", entries.join("\n"));
+    if machines.len() > 3 {
+        return addresses_by_line(machines);
     }
-    format!("{{ {} }}", entries.join(", "))
+    format!("{{ {} }}", entries(machines).join(", "))
+}
+
+fn addresses_by_line(machines: &[MemberArg]) -> String {
+    format!("{{\n{}\n}}", entries(machines).join("\n"))
+}
+
+fn entries(machines: &[MemberArg]) -> Vec<String> {
+    let entry = |machine: &MemberArg| string(&quoted(&machine.name), &machine.address.to_string());
+    machines.iter().map(entry).collect()
 }
 
 #[cfg(test)]
@@ -194,6 +202,12 @@ mod tests {
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
             assert!(text.contains(r#"podSubnet = "10.244.0.0/16""#), "{text}");
         }
+    }
+
+    #[test]
+    fn dedicated_member_has_its_own_line_as_in_the_runbooks() {
+        let text = written("a=10.0.0.6 -node b=10.0.0.7 -control-plane-endpoint=lb").unwrap();
+        assert!(text.contains("\n  members = {\n    a = \"10.0.0.6\"\n  }\n"), "{text}");
     }
 
     #[test]
