@@ -2,6 +2,7 @@
 
 use quorate_engine::diag::Fault;
 use quorate_engine::scope::PlanOptions;
+use quorate_simulator::API_SERVER;
 
 use super::Rng;
 use super::coverage::Situation;
@@ -22,6 +23,12 @@ impl Run {
     /// If the cluster is converged and healthy, plans random edits both ways, and discards them.
     pub async fn compare_offline_plans(&mut self, rng: &mut Rng) -> Result<(), String> {
         if !self.is_as_recorded().await {
+            return Ok(());
+        }
+        // A reinstalled node has lost the API server that the state records. No plan reports that,
+        // because the operator joins such a node.
+        let has_manifest = |host: usize| self.hosts[host].world().files.contains_key(API_SERVER);
+        if !self.desired.control_planes.clone().all(has_manifest) {
             return Ok(());
         }
         let converged = self.desired.clone();
