@@ -131,6 +131,14 @@ fn renew_despite_a_kill(reader: &mut Reader) {
     assert_eq!(kept(), kept_before);
 }
 
+fn assert_apply_restarts_nothing(reader: &Reader) {
+    let programs = "kubelet kube-apiserver kube-controller-manager kube-scheduler";
+    let running = || NODES.map(|host| pids(host, programs));
+    let before = running();
+    let output = reader.run("quorate apply");
+    assert_eq!(running(), before, "{output}");
+}
+
 fn renew_after_expiry(reader: &Reader) {
     for host in NODES {
         lab::on(
@@ -163,9 +171,14 @@ mod slow {
         judge::keeps_serving(|| renew_despite_a_kill(&mut reader));
         client.assert_no_failure();
 
-        judge::keeps_serving(upgrade_control_plane);
-        let output = reader.run("quorate apply");
-        assert!(!output.contains("restart"), "{output}");
+        judge::keeps_serving(|| {
+            upgrade_control_plane();
+            // kubeadm has rewritten the configuration of these kubelets.
+            for node in NODES {
+                lab::on(node, "systemctl restart kubelet");
+            }
+        });
+        assert_apply_restarts_nothing(&reader);
         assert_reconfigured(&reader, &NODES);
         judge::service_keeps_serving(|| renew_after_expiry(&reader));
 
