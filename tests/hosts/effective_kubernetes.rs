@@ -1,5 +1,6 @@
 //! A change to a node counts only once the process has it, and nothing stops that could not start.
 
+use crate::kubernetes::until;
 use crate::lab;
 use crate::serving_cluster::ServingCluster;
 
@@ -32,8 +33,20 @@ fn unmounted_and_missing_files_are_refused(cluster: &ServingCluster) {
     cluster.reset_configuration();
 }
 
+/// Runs a command in the manifests directory of h4, and waits until another scheduler is ready.
+/// The UID of a static pod depends on its file name, so even a copy replaces the pod.
+fn replace_scheduler(cluster: &ServingCluster, command: &str) {
+    let pod = "-n kube-system pod/kube-scheduler-cp0";
+    let uid = format!("get {pod} -o jsonpath={{.metadata.uid}}");
+    let old = cluster.kubectl(&uid);
+    lab::on("h4", &format!("cd {MANIFESTS}; {command}"));
+    until("the scheduler is replaced", || cluster.try_kubectl(&uid).is_ok_and(|new| new != old));
+    let is_ready = format!("wait {pod} --for=condition=Ready --timeout=5s");
+    until("the scheduler is ready", || cluster.try_kubectl(&is_ready).is_ok());
+}
+
 fn component_that_could_not_start_is_not_stopped(cluster: &ServingCluster) {
-    lab::on("h4", &format!("cp {MANIFESTS}/kube-scheduler.yaml {MANIFESTS}/scheduler.bak"));
+    replace_scheduler(cluster, "cp kube-scheduler.yaml scheduler.bak");
     lab::on("h5", "mv /etc/kubernetes/scheduler.conf /root");
     let causes = ["scheduler.bak defines the same pod", "scheduler.conf is missing"];
     expect(cluster, &["status"], 0, &causes);
@@ -41,7 +54,7 @@ fn component_that_could_not_start_is_not_stopped(cluster: &ServingCluster) {
     cluster.set("scheduler_args", "{ v = 3 }");
     expect(cluster, &APPLY, 1, &causes);
     cluster.reset_configuration();
-    lab::on("h4", &format!("rm {MANIFESTS}/scheduler.bak; touch {MANIFESTS}/kube-scheduler.yaml"));
+    replace_scheduler(cluster, "rm scheduler.bak; touch kube-scheduler.yaml");
     lab::on("h5", "mv /root/scheduler.conf /etc/kubernetes");
 }
 
