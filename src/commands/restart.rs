@@ -117,8 +117,9 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             let findings = PlanChecks.run(hosts, &objects, &[], &[], &<_>::default(), now).await;
             findings.into_iter().for_each(|(_, finding)| context.diagnostics.push(finding));
         }
+        let queried = condition::with_voters(locked.state(), changed);
         let query =
-            || condition::query(hosts, locked.state(), &changed, &[], result.is_ok(), interrupts);
+            || condition::query(hosts, locked.state(), &queried, &[], result.is_ok(), interrupts);
         let mut found = query().await;
         let is_aborted = *interrupts.stop.borrow() == StopSignal::Abort;
         // One slow response must not fail the command.

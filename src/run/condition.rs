@@ -65,6 +65,24 @@ pub fn health_problem(found: &[ClusterStatus], failed: &[WorldError]) -> Option<
     None
 }
 
+/// Adds the voters' hosts of each cluster in which only learners have `changed`. A learner serves
+/// no member list, so [`query`] cannot tell from its host alone whether it is healthy.
+pub fn with_voters(state: &State, mut changed: BTreeSet<Host>) -> BTreeSet<Host> {
+    let cluster_of = |member: &MemberHost| member.identity.id.clone().map(|ids| ids.cluster_id);
+    let members = MemberHost::all(state, &registry());
+    let (mut learners, voters): (Vec<MemberHost>, Vec<MemberHost>) =
+        members.into_iter().partition(|member| member.is_learner);
+    learners.retain(|learner| changed.contains(&learner.host));
+    for learner in &learners {
+        let own = voters.iter().filter(|voter| cluster_of(voter) == cluster_of(learner));
+        let hosts: BTreeSet<Host> = own.map(|voter| voter.host.clone()).collect();
+        if hosts.is_disjoint(&changed) {
+            changed.extend(hosts);
+        }
+    }
+    changed
+}
+
 /// Describes the Kubernetes clusters and the etcd clusters that have a node or a member on one of
 /// the `changed` hosts. `unreached` has the hosts that the command's plan has skipped.
 pub async fn query(
@@ -136,28 +154,7 @@ pub fn outages(clusters: &[Kubernetes], etcd: &[ClusterStatus]) -> Vec<Help> {
     clusters.iter().filter_map(line).collect()
 }
 
-/// Returns the members on the `changed` hosts. A learner serves no member list, so where no voter
-/// has changed with it, this adds the voters of its cluster that the plan has not skipped.
-fn members_to_query(
-    mut members: Vec<MemberHost>,
-    changed: &BTreeSet<Host>,
-    unreached: &[UnreachableHost],
-) -> Vec<MemberHost> {
-    let cluster_of = |member: &MemberHost| member.identity.id.clone().map(|ids| ids.cluster_id);
-    members.retain(|member| !member.is_on_directory_host);
-    let (mut queried, mut others): (Vec<_>, Vec<_>) =
-        members.into_iter().partition(|member| changed.contains(&member.host));
-    let mut without_voter: BTreeSet<_> = queried.iter().filter_map(cluster_of).collect();
-    for cluster in queried.iter().filter(|member| !member.is_learner).filter_map(cluster_of) {
-        without_voter.remove(&cluster);
-    }
-    others.retain(|member| !member.is_learner);
-    others.retain(|voter| cluster_of(voter).is_some_and(|id| without_voter.contains(&id)));
-    others.retain(|voter| unreached.iter().all(|skipped| skipped.host != voter.host));
-    queried.extend(others);
-    queried
-}
-
+/// Contacts no host that has not changed.
 async fn query_members(
     hosts: &Hosts,
     state: &State,
@@ -167,7 +164,8 @@ async fn query_members(
     interrupts: &Interrupts,
 ) -> Condition {
     let registry = registry();
-    let members = members_to_query(MemberHost::all(state, &registry), changed, unreached);
+    let mut members = MemberHost::all(state, &registry);
+    members.retain(|member| changed.contains(&member.host) && !member.is_on_directory_host);
     if members.is_empty() {
         return Condition::default();
     }
