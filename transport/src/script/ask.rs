@@ -27,12 +27,9 @@ const FACTS: &str = include_str!("facts.sh");
 /// The maximum number of paths per command, far below any limit on arguments.
 const PATHS_AT_ONCE: usize = 400;
 
-/// The time limit of a script.
-const LIMIT: Duration = Duration::from_secs(60);
-
-/// The time limit of a script that gathers facts, as a refresh does. It gives each of five programs
-/// 20 seconds, and may hash 200 MB of Kubernetes binaries. SSH keepalives notice a dead host first.
-const LIMIT_WITH_FACTS: Duration = Duration::from_secs(180);
+/// The time limit of a script. It may give each of five programs 20 seconds, and hash 200 MB of
+/// Kubernetes binaries. SSH keepalives notice a dead host much earlier.
+const LIMIT: Duration = Duration::from_secs(180);
 
 /// Writes the script that answers queries.
 pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
@@ -146,8 +143,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
         let begin = "compare() {\n[ -n \"$cur\" ] || return 0\n";
         commands.push(format!("{begin}{patterns}}}\nprocesses"));
     }
-    let has_facts = queries.contains(&Query::Facts);
-    if has_facts {
+    if queries.contains(&Query::Facts) {
         commands.push(format!("{FACTS}facts"));
     }
     if !evidence.is_empty() {
@@ -159,7 +155,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     let cached = scripts.binaries.words(&scripts.name);
     let commands = commands.join("\n");
     let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
-    Request::new(&script, &[], if has_facts { LIMIT_WITH_FACTS } else { LIMIT })
+    Request::new(&script, &[], LIMIT)
 }
 
 /// Returns the call that tests a requirement. Those of a start need an inspection instead.
