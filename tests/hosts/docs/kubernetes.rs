@@ -71,6 +71,8 @@ pub(super) fn wait_for_kube_proxy(api_servers: &[&str]) {
 
 /// Runs `kubeadm upgrade` on both control plane nodes.
 pub(super) fn upgrade_control_plane() {
+    // The lab has no registry from which the worker could pull the new kube-proxy and CoreDNS.
+    lab::lab(&["kubernetes", "h6"]);
     upgrade("h4", &format!("apply v{} --yes", lab::env("LAB_KUBERNETES")));
     upgrade("h5", "node");
 }
