@@ -155,7 +155,7 @@ fn removal_respects_the_budget_and_leaves_no_pod(cluster: &ServingCluster) {
         kill_at(cluster, &remove, blocker);
         assert!(cluster.kubectl("get node worker1").contains("SchedulingDisabled"));
         require(1);
-        kill_at(cluster, &remove, "stop-pods");
+        kill_at(cluster, &remove, "stop all containers");
         cluster.workspace.run(&remove).expect_exit(0);
     });
     assert_eq!(lab::on("h7", "ctr -n k8s.io tasks list --quiet").trim(), "");

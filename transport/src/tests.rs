@@ -373,7 +373,7 @@ async fn kind_of_a_failure_does_not_depend_on_its_wording() {
         ("echo A user other than root can replace it; exit 77", 60, "Step failed on a host"),
     ] {
         let argv = ["sh", "-c", script].map(str::to_owned).into();
-        let run = Op::Run { argv, limit: std::time::Duration::from_secs(seconds) };
+        let run = Op::Run { argv, limit: std::time::Duration::from_secs(seconds), what: None };
         assert_eq!(hosts().act(&host, vec![run]).await.failed.unwrap().summary, summary);
     }
     // Only root distrusts the links of other users.
@@ -767,7 +767,7 @@ async fn local_script_gets_neither_the_environment_nor_the_terminal() {
     let session = own.rsplit_once(") ").unwrap().1.split(' ').nth(3).unwrap();
     let script = r#"[ -z "$CARGO_MANIFEST_DIR" ] && [ "$(cut -d' ' -f6 /proc/$$/stat)" != "$0" ]"#;
     let argv = ["sh", "-c", script, session].map(String::from).into();
-    let run = Op::Run { argv, limit: std::time::Duration::from_secs(10) };
+    let run = Op::Run { argv, limit: std::time::Duration::from_secs(10), what: None };
     assert!(hosts.act(&host, vec![run]).await.failed.is_none());
 }
 
@@ -869,7 +869,7 @@ async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
     let Op::WriteFile { content, .. } = &mut upload else { panic!("not a write") };
     *content = Content::File(file.clone());
     let argv = vec!["sleep".to_owned(), "2".to_owned()];
-    let ops = vec![upload, Op::Run { argv, limit: std::time::Duration::from_secs(30) }];
+    let ops = vec![upload, Op::Run { argv, limit: std::time::Duration::from_secs(30), what: None }];
     let (tracker, mut position) = tokio::sync::watch::channel(Default::default());
     tokio::select! {
         acted = hosts.act_tracked(&host, ops, tracker) => panic!("not tracked: {acted:?}"),

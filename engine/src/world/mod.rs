@@ -736,6 +736,10 @@ pub enum Op {
         argv: Vec<String>,
         /// The timeout.
         limit: Duration,
+        /// What a plan shows instead of one of Quorate's own shell scripts. Any other command is
+        /// shown as it runs.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        what: Option<String>,
     },
     /// Computes a value locally, such as a key or a signature.
     Compute {
@@ -850,7 +854,8 @@ impl fmt::Display for Op {
                 write!(f, "apt-mark {verb} {}", packages.join(" "))
             }
             Op::RemovePackages { packages } => write!(f, "uninstall {}", packages.join(", ")),
-            Op::Run { argv, .. } => {
+            Op::Run { what: Some(what), .. } => f.write_str(what),
+            Op::Run { argv, what: None, .. } => {
                 let word = |word: &String| match word.contains(' ') {
                     true => format!("'{word}'"),
                     false => word.clone(),

@@ -195,12 +195,13 @@ impl Verification {
             write(UNIT_FILE, 0o644, Content::Plain(self.unit().as_bytes().into())),
         ];
         // A failure is explained from the unit's log.
-        let start = ["sh", "-c", &format!("systemctl start {UNIT} || true")];
+        let start = format!("systemctl start {UNIT}");
+        let script = format!("{start} || true");
         let first = self.clean().into_iter().chain(self.binaries.before.iter().cloned());
         first
             .chain(ops.map(|op| Step::on(&self.host, op)))
             .chain(self.ca.install(&self.host, SERVER_FILE, "root"))
-            .chain([steps::run(&self.host, &start, 2 * TIMEOUT)])
+            .chain([steps::script(&self.host, start, &[&script], 2 * TIMEOUT)])
             .collect()
     }
 

@@ -70,8 +70,8 @@ pub(super) fn data_owner(member: &KnownMember) -> String {
 /// because a leader that exits normally waits for seconds for members that are exiting too.
 pub(super) fn stop_member(member: &KnownMember) -> Vec<Step> {
     let kill = systemd::unit_of(&member.object).map(|unit| {
-        let words = ["sh", "-c", r#"systemctl kill --signal=KILL "$0" || true"#, unit];
-        steps::run(&member.host, &words, KILL_TIMEOUT)
+        let words = [r#"systemctl kill --signal=KILL "$0" || true"#, unit];
+        steps::script(&member.host, format!("kill {unit} if it runs"), &words, KILL_TIMEOUT)
     });
     let stop = runner::of(&member.object).stop(&member.object, &member.host);
     kill.into_iter().chain(stop.into_iter().flatten()).collect()

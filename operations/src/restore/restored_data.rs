@@ -154,15 +154,18 @@ impl<'a> RestoredData<'a> {
         let Snapshot { path, size, sha256, .. } = snapshot.clone();
         let host = &self.member.host;
         let staged = format!("{STAGING_DIR}/snapshot.db");
-        let run = |words: &[&str]| steps::run(host, words, RESTORE_TIMEOUT);
         let mut steps = match snapshot.host {
             None => vec![self.upload(&staged, 0o600, LocalFile { path, size, sha256 })],
             // The copy of a survivor's database already belongs to the member's user.
             Some(_) if !snapshot.has_checksum => return (path.display().to_string(), Vec::new()),
-            Some(_) => vec![
-                run(&["install", "-DTm600", "--", &path.to_string_lossy(), &staged]),
-                run(&["sh", "-c", VERIFY, &sha256, &staged]),
-            ],
+            Some(_) => {
+                let copy = ["install", "-DTm600", "--", &path.to_string_lossy(), &staged];
+                let what = format!("verify the checksums of {staged}");
+                vec![
+                    steps::run(host, &copy, RESTORE_TIMEOUT),
+                    steps::script(host, what, &[VERIFY, &sha256, &staged], RESTORE_TIMEOUT),
+                ]
+            }
         };
         let chown =
             Op::Chown { paths: vec![staged.clone()], owner: self.owner.clone(), from: None };

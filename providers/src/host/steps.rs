@@ -13,7 +13,14 @@ pub fn ask(host: &Host, query: Query) -> Ask {
 /// Returns a step that runs a command.
 pub fn run(host: &Host, words: &[impl AsRef<str>], limit: Duration) -> Step {
     let argv = words.iter().map(|word| word.as_ref().to_owned()).collect();
-    Step::on(host, Op::Run { argv, limit })
+    Step::on(host, Op::Run { argv, limit, what: None })
+}
+
+/// Returns a step that runs a shell script, which plans and errors describe as `what`. The first of
+/// the `words` is the script, and the others are its `$0`, `$1` and so on.
+pub fn script(host: &Host, what: impl Into<String>, words: &[&str], limit: Duration) -> Step {
+    let argv = ["sh", "-c"].iter().chain(words).map(|word| (*word).to_owned()).collect();
+    Step::on(host, Op::Run { argv, limit, what: Some(what.into()) })
 }
 
 /// Returns a step that runs a command as `user` and its group.

@@ -72,8 +72,9 @@ impl Resource for HostSystemUser {
         let user = User::read(request.proposed)?;
         let mut steps = Vec::new();
         if request.prior.or(request.found).is_none() && !user.host.is_dir() {
-            let command = ["sh", "-c", CREATE, &user.name];
-            steps.push(steps::run(&user.host, &command, Duration::from_secs(30)));
+            let what = format!("create the system user and group {}", user.name);
+            let words = [CREATE, &user.name];
+            steps.push(steps::script(&user.host, what, &words, Duration::from_secs(30)));
         }
         let replace = place::moved(request.prior, request.proposed);
         Ok(Planned { replace, ..Planned::new(request.proposed.clone(), steps) })
@@ -93,7 +94,7 @@ mod tests {
     fn only_a_missing_user_is_created_and_none_is_deleted() {
         let config = Value::object([("host", host_value("infra0")), ("name", "etcd".into())]);
         let created = lines(&plan(&HostSystemUser, &config, None).unwrap().steps);
-        assert!(matches!(&created[..], [step] if step.contains("useradd --system")), "{created:?}");
+        assert_eq!(created, ["create the system user and group etcd"]);
         assert!(matches!(HostSystemUser.seen(&config, &[Reply::Absent]), Seen::Absent));
 
         let existing = PlanCase::of(&config).proposed(&config).found(&config);

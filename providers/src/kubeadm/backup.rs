@@ -7,7 +7,8 @@
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::world::{Host, Step};
 
-use crate::kubeadm::node::{CHANGE_DIR, command};
+use crate::host::steps;
+use crate::kubeadm::node::{CHANGE_DIR, LIMIT, command};
 
 const BACK_UP: &str = "[ -d \"$2\" ] || { rm -rf \"$2.new\" && mkdir -m 700 \"$2.new\" && \
     { [ ! -e \"$1\" ] || cp -a \"$1\" \"$2.new/file\"; } && mv -T \"$2.new\" \"$2\"; }";
@@ -25,12 +26,16 @@ impl Backups {
 
     /// Backs up a file. An existing backup stays, because an interrupted run may have changed it.
     pub fn keep(&self, host: &Host, path: &str) -> Step {
-        command(host, &["sh", "-c", BACK_UP, "back-up", path, &self.directory(path)])
+        let directory = self.directory(path);
+        let what = format!("keep {path} in {directory} for a rollback");
+        steps::script(host, what, &[BACK_UP, "back-up", path, &directory], LIMIT)
     }
 
     /// Restores a file, if it has a backup.
     pub fn restore(&self, host: &Host, path: &str) -> Step {
-        command(host, &["sh", "-c", RESTORE, "restore", path, &self.directory(path)])
+        let directory = self.directory(path);
+        let what = format!("restore {path} from {directory}");
+        steps::script(host, what, &[RESTORE, "restore", path, &directory], LIMIT)
     }
 
     /// Deletes the backup of a file.

@@ -280,7 +280,7 @@ impl<'a> Writer<'a> {
             Op::RemovePackages { packages } => {
                 format!("apt {PACKAGES_LIMIT} remove -- {}", sh::join(packages))
             }
-            Op::Run { argv, limit } => run(argv, limit.as_secs()),
+            Op::Run { argv, limit, .. } => run(argv, limit.as_secs()),
             Op::Compute { .. } | Op::Call { .. } | Op::Await { .. } => {
                 "fail x 'this step cannot run on a host'".to_owned()
             }

@@ -45,8 +45,9 @@ pub(super) fn admit(receiver: &Value, sender: &Value) -> Vec<Step> {
     let mut admissions = Vec::new();
     for source in [address].into_iter().chain(network.peer_address) {
         let set = if source.is_ipv6() { "listed_ip6" } else { "listed_ip" };
-        let command = ["sh", "-c", ADMIT, &firewall.table, set, &source.to_string()];
-        admissions.push(steps::run(&host, &command, TIMEOUT));
+        let what = format!("admit {source} in the nftables table {}", firewall.table);
+        let words = [ADMIT, &firewall.table, set, &source.to_string()];
+        admissions.push(steps::script(&host, what, &words, TIMEOUT));
     }
     admissions
 }

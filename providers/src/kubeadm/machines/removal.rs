@@ -8,6 +8,7 @@ use quorate_engine::provider::machines::{
 use quorate_engine::world::{Host, Step};
 
 use super::{Planner, Rank, is_on, kind};
+use crate::host::steps;
 use crate::kubeadm::cluster::{self, is_managed};
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
@@ -256,7 +257,6 @@ impl<'a> Planner<'a> {
 
 /// Stops the containers that a drain leaves, such as kube-proxy. They outlive their kubelet.
 fn stop_pods(host: &Host) -> Step {
-    // A plan prints each step on one line.
-    let lines: Vec<&str> = include_str!("stop_pods.sh").lines().map(str::trim).collect();
-    node::command(host, &["sh", "-c", &lines.join(" "), "stop-pods"])
+    let words = [include_str!("stop_pods.sh"), "stop-pods"];
+    steps::script(host, "stop all containers of Kubernetes", &words, node::LIMIT)
 }

@@ -168,7 +168,7 @@ async fn returned_machine_leaves_the_node_that_has_its_name_alone() {
     cluster.apply(&hcl).await.unwrap();
     cluster.power_on("cp0");
     let steps = cluster.bench.apply(&hcl).await.steps.join("\n");
-    assert!(steps.contains("stop-pods"), "{steps}");
+    assert!(steps.contains("stop all containers"), "{steps}");
     assert!(!steps.contains("delete node/") && !steps.contains("cordon"), "{steps}");
 }
 

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::reported_version;
 use crate::attrs::typed::record;
 use crate::host::files;
+use crate::host::steps::script;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG, STOPPED, UPGRADE_DIR};
 use crate::kubeadm::node_config::waits;
@@ -144,9 +145,11 @@ impl Stage {
         let mut steps = vec![waits::until_kubeadm_has_exited(host)];
         let backups = self.backup_of("");
         for group in self.rewritten() {
-            let mut words = vec!["sh", "-c", REPAIR, "repair", &backups];
+            let files = group.join(", ");
+            let what = format!("restore {files} if kubeadm has left a file empty or missing");
+            let mut words = vec![REPAIR, "repair", &backups];
             words.extend(group.iter().map(String::as_str));
-            steps.push(node::command(host, &words));
+            steps.push(script(host, what, &words, node::LIMIT));
         }
         steps
     }
