@@ -195,6 +195,31 @@ async fn names_include_subdirectories() {
     assert_eq!(replies, [Reply::Absent, Reply::Names(names), Reply::Names(Vec::new())]);
 }
 
+/// Root can read any directory, so a `find` that fails after one entry stands for a damaged disk.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn failed_listing_is_an_error() {
+    use std::io::Write as _;
+    use std::process::{Command, Stdio};
+
+    use super::script::{Answer, Scripts, arguments, ask};
+    let root = tempfile::tempdir().unwrap();
+    std::fs::create_dir(root.path().join("data")).unwrap();
+    let prefix = root.path().display().to_string();
+    let scripts = Scripts { name: "h1".to_owned(), root: prefix, binaries: Arc::default() };
+    let queries = ["/data", "/none"].map(|path| Query::Names { path: path.into() });
+    let [option, boot] = arguments(false);
+    let mut sh = Command::new("sh");
+    sh.args([option, format!("find() {{ printf 'member\\0'; false; }}; {boot}")]);
+    let sh = sh.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    sh.stdin.as_ref().unwrap().write_all(&ask::request(&scripts, &queries).input).unwrap();
+    let output = sh.wait_with_output().unwrap().stdout.into();
+
+    let replies = ask::parse(&scripts, &queries, &Answer { output, ..Answer::default() }).unwrap();
+    assert_eq!(replies[0].as_ref().unwrap_err().summary, "Cannot list a directory");
+    assert_eq!(replies[1].as_ref().unwrap(), &Reply::Absent);
+}
+
 #[tokio::test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn certificates_are_read_without_the_keys_beside_them() {

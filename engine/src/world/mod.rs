@@ -136,7 +136,8 @@ pub enum Query {
         /// The absolute path.
         path: String,
     },
-    /// The names of a directory's entries of all kinds. [`Reply::Names`] or `Absent`.
+    /// The names of a directory's entries of all kinds. [`Reply::Names`] or `Absent`. Fails if the
+    /// directory cannot be read.
     Names {
         /// The absolute path.
         path: String,

@@ -421,6 +421,18 @@ impl<'a> ScriptOutput<'a> {
         Reply::Names(text.split_terminator('\0').map(str::to_owned).collect())
     }
 
+    /// A directory that cannot be listed is not empty: it may hold the last copy of a database.
+    fn directory_names(&self, host: &str, path: &str, index: usize) -> Result<Reply, WorldError> {
+        match self.names(index) {
+            Reply::Names(names) if names.iter().any(|name| name.contains('/')) => {
+                let detail = format!("{host}: {path} exists, but `find` cannot read it.");
+                let help = "Check the directory with `ls`, and its disk with `dmesg`.";
+                Err(error::world("Cannot list a directory", detail, help))
+            }
+            reply => Ok(reply),
+        }
+    }
+
     fn listing(&self, index: usize) -> Reply {
         let Some(&free) = self.free.get(&index) else { return Reply::Absent };
         let listed = self.listed.get(&index).and_then(|text| decode(text)).unwrap_or_default();
@@ -516,7 +528,8 @@ impl<'a> ScriptOutput<'a> {
                 Ok(self.parsed(index, |text| Reply::Firewalls(evidence::firewalls(text))))
             }
             Query::Listing { .. } => Ok(self.listing(index)),
-            Query::Names { .. } | Query::PathWalk { .. } => Ok(self.names(index)),
+            Query::Names { path } => self.directory_names(host, path, index),
+            Query::PathWalk { .. } => Ok(self.names(index)),
             Query::Facts | Query::Http { .. } | Query::Api { .. } => {
                 Err(error::world("Unsupported query", format!("{host}: {query:?}"), ""))
             }

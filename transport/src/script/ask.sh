@@ -121,10 +121,12 @@ path_walk() {
     entries_on_path "$2" | base64 -w 0
     printf '\n'
 }
+# A listing that fails ends with a slash, which no name contains.
 names() {
     if [ -d "$2" ]; then
         printf 'e %s ' "$1"
-        find -H "$2" -mindepth 1 -maxdepth 1 -printf '%f\0' | base64 -w 0
+        { find -H "$2" -ignore_readdir_race -mindepth 1 -maxdepth 1 -printf '%f\0' 2>/dev/null ||
+            printf /; } | base64 -w 0
         printf '\n'
     fi
 }
