@@ -288,7 +288,7 @@ impl Work<'_> {
         let mut remaining = plan.plan().options.clone();
         let keys = new_keys::Keys::of(locked.state());
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
-        let changed = plan.plan().changed_hosts().into_iter().cloned().collect();
+        let changed: BTreeSet<_> = plan.plan().changed_hosts().into_iter().cloned().collect();
         let (mut outcome, mut condition) = runtime.block_on(async {
             let outcome = self.apply(plan, locked, args.work.parallelism).await;
             self.refresh_findings(context, observed, locked, &outcome).await;
@@ -296,8 +296,10 @@ impl Work<'_> {
             let is_ok = outcome.is_complete();
             let state = locked.state();
             let unreached = &outcome.unreached;
+            let is_in_scope = |addr: &_| observed.objects.contains_key(addr);
+            let queried = condition::with_voters(state, changed.clone(), is_in_scope);
             let condition =
-                condition::query(hosts, state, &changed, unreached, is_ok, self.interrupts).await;
+                condition::query(hosts, state, &queried, unreached, is_ok, self.interrupts).await;
             self.close().await;
             (outcome, condition.lines)
         });

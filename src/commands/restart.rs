@@ -117,7 +117,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
             let findings = PlanChecks.run(hosts, &objects, &[], &[], &<_>::default(), now).await;
             findings.into_iter().for_each(|(_, finding)| context.diagnostics.push(finding));
         }
-        let queried = condition::with_voters(locked.state(), changed);
+        let queried = condition::with_voters(locked.state(), changed, |_| true);
         let query =
             || condition::query(hosts, locked.state(), &queried, &[], result.is_ok(), interrupts);
         let mut found = query().await;

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::apply::Stop;
 use quorate_engine::plan::UnreachableHost;
@@ -67,12 +68,19 @@ pub fn health_problem(found: &[ClusterStatus], failed: &[WorldError]) -> Option<
 
 /// Adds the voters' hosts of each cluster in which only learners have `changed`. A learner serves
 /// no member list, so [`query`] cannot tell from its host alone whether it is healthy.
-pub fn with_voters(state: &State, mut changed: BTreeSet<Host>) -> BTreeSet<Host> {
+///
+/// `may_contact` is false for a member whose host the command must leave alone, as with `-exclude`.
+pub fn with_voters(
+    state: &State,
+    mut changed: BTreeSet<Host>,
+    may_contact: impl Fn(&InstanceAddr) -> bool,
+) -> BTreeSet<Host> {
     let cluster_of = |member: &MemberHost| member.identity.id.clone().map(|ids| ids.cluster_id);
     let members = MemberHost::all(state, &registry());
-    let (mut learners, voters): (Vec<MemberHost>, Vec<MemberHost>) =
+    let (mut learners, mut voters): (Vec<MemberHost>, Vec<MemberHost>) =
         members.into_iter().partition(|member| member.is_learner);
     learners.retain(|learner| changed.contains(&learner.host));
+    voters.retain(|voter| voter.addr.as_ref().is_some_and(&may_contact));
     for learner in &learners {
         let own = voters.iter().filter(|voter| cluster_of(voter) == cluster_of(learner));
         let hosts: BTreeSet<Host> = own.map(|voter| voter.host.clone()).collect();
@@ -154,7 +162,7 @@ pub fn outages(clusters: &[Kubernetes], etcd: &[ClusterStatus]) -> Vec<Help> {
     clusters.iter().filter_map(line).collect()
 }
 
-/// Contacts no host that has not changed.
+/// Contacts only the `changed` hosts.
 async fn query_members(
     hosts: &Hosts,
     state: &State,

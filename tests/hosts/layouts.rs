@@ -160,6 +160,14 @@ fn check_route_warnings(workspace: &Workspace) {
     lab::on("h4", "cat /root/hosts >/etc/hosts");
 }
 
+/// The learner serves no member list, so the apply has to ask voters that it has not changed.
+fn check_condition_after_starting_the_learner(workspace: &Workspace) {
+    lab::on("h4", "systemctl stop etcd");
+    let printed = workspace.run(&APPLY).expect_exit(0).out;
+    let (_, last_lines) = printed.split_once("Apply complete").unwrap();
+    assert!(last_lines.contains("3 of 3 voting members healthy"), "{printed}");
+}
+
 mod slow {
     use super::*;
 
@@ -213,6 +221,9 @@ mod slow {
             workspace.run(&APPLY).expect_exit(0);
             if !is_systemd {
                 cluster::assert_manifests_match_kubeadm();
+            }
+            if is_systemd {
+                check_condition_after_starting_the_learner(&workspace);
             }
             for command in [
                 "restart -auto-approve infra3",
