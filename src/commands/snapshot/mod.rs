@@ -277,6 +277,7 @@ fn verify(
     let settings = backend::settings_of_dir(context);
     let identity = context.identity(&settings)?;
     let begun = now();
+    let mut precedes_kubernetes = false;
     let result = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let state = locked.state();
         let clusters = recorded_clusters(state);
@@ -297,9 +298,11 @@ fn verify(
             kept => kept?,
         }
         if !control_planes.is_empty()
-            && let Some(warning) = snapshot.precedes_kubernetes()
+            && let Some(mut warning) = snapshot.precedes_kubernetes()
         {
+            warning.detail += " So it does not count as a proven restore.";
             context.diagnostics.push(warning);
+            precedes_kubernetes = true;
         }
         let trial = verification(hosts, &locked, host, &snapshot).await?;
         let restored =
@@ -312,15 +315,22 @@ fn verify(
         Ok(restored)
     });
     downloads::remove_all();
-    // An interrupted or unconfirmed test shows neither that the backups work nor that they fail.
-    let is_undecided =
-        matches!(result, Err(Stop::Interrupted) | Ok(Restored { unconfirmed: Some(_), .. }));
-    if *requested == SnapshotSource::Latest && !is_undecided {
+    if *requested == SnapshotSource::Latest && is_conclusive(&result, precedes_kubernetes) {
         let proof = result.is_ok().then(|| RestoreProof { time: now(), seconds: now() - begun });
         record(&mut locked, &registry(), proof)?;
     }
     let outcome = result.and_then(|restored| print_verdict(context, restored));
     audit::finish(context, &mut locked, outcome)
+}
+
+/// Returns true if a test of the latest snapshot shows that the backups work, or that they fail.
+fn is_conclusive(result: &Result<Restored, Stop>, precedes_kubernetes: bool) -> bool {
+    match result {
+        Err(Stop::Interrupted) | Ok(Restored { unconfirmed: Some(_), .. }) => false,
+        Err(_) => true,
+        // An empty snapshot restores, but would not bring Kubernetes back.
+        Ok(_) => !precedes_kubernetes,
+    }
 }
 
 /// Fails unless the identity decrypts the keys in the state. Nothing else notices that it cannot
@@ -450,6 +460,22 @@ mod tests {
         }
         assert!(!is_reported("secrets.auto.vars.hcl"));
         assert!(is_reported("etcd.snap"));
+    }
+
+    #[test]
+    fn only_a_failure_or_a_confirmed_snapshot_with_data_is_recorded() {
+        let restored = |unconfirmed| Ok(Restored { revision: 1, keys: 0, unconfirmed });
+        let failed = || Err(Stop::from(Diagnostic::error("Snapshot does not restore", "")));
+        for (case, result, precedes_kubernetes, expected) in [
+            ("confirmed", restored(None), false, true),
+            ("empty", restored(None), true, false),
+            ("unconfirmed", restored(Some("It has no hash.".into())), false, false),
+            ("interrupted", Err(Stop::Interrupted), false, false),
+            ("failed", failed(), false, true),
+            ("failed and empty", failed(), true, true),
+        ] {
+            assert_eq!(is_conclusive(&result, precedes_kubernetes), expected, "{case}");
+        }
     }
 
     #[test]
