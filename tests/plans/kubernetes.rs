@@ -7,13 +7,14 @@ use quorate_engine::scope::Goal;
 use crate::golden;
 use crate::running::{NOW, SimulatedCluster};
 
-const HOSTS: [(&str, &str); 6] = [
+const HOSTS: [(&str, &str); 7] = [
     ("infra0", "10.0.0.6"),
     ("cp0", "10.0.1.1"),
     ("cp1", "10.0.1.2"),
     ("w0", "10.0.1.3"),
     ("w1", "10.0.1.4"),
     ("w2", "10.0.1.5"),
+    ("infra1", "10.0.0.7"),
 ];
 const SECOND_NODE: &str = r#", cp1 = "10.0.1.2""#;
 
@@ -167,6 +168,21 @@ async fn restart_of_the_only_api_server_is_downtime() {
     let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
     let plan = cluster.plan(&hcl(AUDIT).replace(SECOND_NODE, ""), Goal::Converge, NOW).await;
     assert!(plan.contains("Downtime    No API server is spare"), "{plan}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_has_yet_to_join_is_no_spare_for_new_etcd_endpoints() {
+    let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
+    let with_second_member = hcl("")
+        .replace(r#"["infra0", "#, r#"["infra0", "infra1", "#)
+        .replace(r#"{ infra0 = "10"#, r#"{ infra1 = "10.0.0.7", infra0 = "10"#)
+        .replace("{ infra0 = data", r#"{ infra1 = data.host.all["infra1"], infra0 = data"#);
+    let plan = cluster.plan(&with_second_member, Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("Add the node cp1"), "{plan}");
+    assert!(summary(&plan).contains("Downtime    No API server is spare"), "{plan}");
+
+    let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("Downtime    None for Kubernetes"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -144,6 +144,11 @@ pub fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
     Some(wait(host, ANOTHER_SERVES, "another API server is ready", asks))
 }
 
+/// Returns true for the wait that keeps the last ready API server from restarting.
+pub(super) fn waits_for_another(step: &Step) -> bool {
+    matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES)
+}
+
 /// Waits until the API server on `host` is ready.
 pub fn until_ready(host: &Host) -> Step {
     let asks = vec![node::process(host, &[API_SERVER]), readiness(host)];

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::plan::Job;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{
-    MachineAction, MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
+    MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Op, Reply, Step, UnitVerb};
@@ -21,7 +21,7 @@ use serde_json::{Value as Json, json};
 use super::component::Component;
 use super::node::KUBELET;
 use super::status::Kubernetes;
-use super::turn::{self, Attempt, NodeHost, Nodes, Rollout, Survey};
+use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
 use crate::host::startup::starts_runtime;
 
 /// The rolling procedure within a plan.
@@ -152,8 +152,7 @@ impl<'a> Planner<'a> {
         }
         let Some(host) = steps.first().and_then(|step| step.host.as_ref()) else { return };
         let Some((rollout, node)) = self.node_on(host) else { return };
-        let turn = rollout.turn(node, MachineAction::Restart(programs), Attempt::First);
-        let mut disruption = turn.disruption;
+        let mut disruption = rollout.describe_restart(node, programs, steps);
         disruption.objects.push(object.addr.clone());
         self.result.disruptions.push((job, disruption));
     }

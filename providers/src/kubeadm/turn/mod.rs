@@ -125,6 +125,24 @@ impl Rollout {
         turn
     }
 
+    /// Describes the restart of `programs` by `steps` that already have their gates.
+    pub(super) fn describe_restart(
+        &self,
+        node: &NodeHost,
+        programs: Vec<String>,
+        steps: &[Step],
+    ) -> Disruption {
+        let stops_api_server = programs.iter().any(|program| program == API_SERVER);
+        let mut disruption =
+            self.turn(node, MachineAction::Restart(programs), Attempt::First).disruption;
+        // Another node stands in only if the steps wait for it. New etcd endpoints, for one, reach
+        // the running API servers before any node joins.
+        if stops_api_server && !steps.iter().any(restart::waits_for_another) {
+            disruption.is_api_down = self.survey.may_serve(node);
+        }
+        disruption
+    }
+
     /// Returns true if a node does not work or takes no pods. It goes first: its change takes
     /// nothing away, and the others may need it.
     pub fn is_broken(&self, node: &NodeHost) -> bool {
