@@ -37,13 +37,16 @@ written_since() {
 # Runs a command with the user and the groups of the process in directory $1 of /proc. It runs as
 # root if there is no such process, or if that has capabilities, which may override permissions.
 as_process() {
-    if [ -n "$1" ] && grep -qs '^CapEff:.0*$' "$1/status" && command -v setpriv >/dev/null; then
-        ids=$(sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' "$1/status" | xargs | tr ' ' ,)
+    # The process can exit at any time, so its status is read only once. Without IDs, setpriv would
+    # exit with 1, which is also how the command says no.
+    process_status=$([ -z "$1" ] || cat -- "$1/status" 2>/dev/null)
+    shift
+    if printf '%s\n' "$process_status" | grep -q '^CapEff:.0*$' && command -v setpriv >/dev/null; then
+        ids=$(printf '%s\n' "$process_status" |
+            sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' | xargs | tr ' ' ,)
         groups=${ids#*,}
-        shift
         limited setpriv "--reuid=${ids%%,*}" "--regid=${groups%%,*}" "--groups=$groups" -- "$@"
     else
-        shift
         limited "$@"
     fi
 }

@@ -338,6 +338,24 @@ fn private_keys_stay_on_the_host() {
     }
 }
 
+/// A member that was removed from its cluster exits every few seconds. Here, a pipe stands for its
+/// status in `/proc`, and disappears during the first read.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn process_that_exits_is_not_denied_access() {
+    let process = tempfile::tempdir().unwrap();
+    let path = process.path().join("status");
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    let exit = std::thread::spawn(move || {
+        let mut status = std::fs::File::options().write(true).open(&path).unwrap();
+        std::fs::remove_file(&path).unwrap();
+        status.write_all(b"Uid:\t7\nGid:\t7\nGroups:\t7\nCapEff:\t0000000000000000\n").unwrap();
+    });
+    let command = ["as_process", process.path().to_str().unwrap(), "test", "-r", "/"];
+    assert!(!inspect_in_shell("", |host| host.denies(&command)));
+    exit.join().unwrap();
+}
+
 #[track_caller]
 fn check_effect(requirement: &EffectRequirement, changes: &[Stub<'_>], expected: &str) {
     let found = inspect(changes, |host| not_in_effect(host, requirement)).0.unwrap_or_default();
