@@ -3,6 +3,7 @@
 use quorate::review::Detail;
 use quorate::view::{ViewOptions, plan};
 use quorate_engine::scope::Goal;
+use quorate_simulator::API_SERVER;
 
 use crate::golden;
 use crate::running::{NOW, SimulatedCluster};
@@ -170,14 +171,28 @@ async fn restart_of_the_only_api_server_is_downtime() {
     assert!(plan.contains("Downtime    No API server is spare"), "{plan}");
 }
 
+fn with_second_member() -> String {
+    hcl("")
+        .replace(r#"["infra0", "#, r#"["infra0", "infra1", "#)
+        .replace(r#"{ infra0 = "10"#, r#"{ infra1 = "10.0.0.7", infra0 = "10"#)
+        .replace("{ infra0 = data", r#"{ infra1 = data.host.all["infra1"], infra0 = data"#)
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_api_server_is_no_spare_for_new_etcd_endpoints() {
+    let cluster = running(&hcl("")).await;
+    let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("Downtime    None for Kubernetes"), "{plan}");
+
+    cluster.fakes[2].world().files.remove(API_SERVER);
+    let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("Downtime    No API server is spare"), "{plan}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn node_that_has_yet_to_join_is_no_spare_for_new_etcd_endpoints() {
     let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
-    let with_second_member = hcl("")
-        .replace(r#"["infra0", "#, r#"["infra0", "infra1", "#)
-        .replace(r#"{ infra0 = "10"#, r#"{ infra1 = "10.0.0.7", infra0 = "10"#)
-        .replace("{ infra0 = data", r#"{ infra1 = data.host.all["infra1"], infra0 = data"#);
-    let plan = cluster.plan(&with_second_member, Goal::Converge, NOW).await;
+    let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("Add the node cp1"), "{plan}");
     assert!(summary(&plan).contains("Downtime    No API server is spare"), "{plan}");
 
