@@ -528,7 +528,7 @@ pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
         Condition::ClusterVersion { minor } => check_cluster_version(&minor, poll),
         Condition::UsesDataDir { member, data_dir } => match poll.process {
             Some(Reply::Processes(holders)) if !holders.is_empty() => explained(WaitStatus::Met),
-            _ => WaitStatus::Failed(wrong_data_dir(&member, &data_dir)),
+            _ => WaitStatus::Failed(unused_data_dir(&member, &data_dir)),
         },
         Condition::Healthy { old, was, .. } => {
             let health = healthy(old.as_deref(), poll);
@@ -682,12 +682,13 @@ pub(super) fn disagreement(lists: &BTreeMap<Text, Vec<Text>>) -> String {
     format!("the member lists differ: {}", each.join("; "))
 }
 
-/// Returns the error for a member whose process does not use the configured data directory.
-fn wrong_data_dir(member: &str, data_dir: &str) -> String {
+/// Returns the error for a database that no process has locked. That alone does not tell a member
+/// with other data from one that has just exited, and changing `data_dir` would harm the latter.
+fn unused_data_dir(member: &str, data_dir: &str) -> String {
     format!(
-        "{member} is not using {data_dir}, but would use it after a restart, and clients would \
-         lose their writes. Find its actual data directory with `ls -l /proc/PID/fd` and set \
-         `data_dir` to it"
+        "no process uses {data_dir}. If {member} has just exited, run the command again. If it is \
+         running, it has other data, and clients would lose their writes in a restart. In that \
+         case, find its data directory with `ls -l /proc/PID/fd`, and set `data_dir` to it"
     )
 }
 
@@ -852,6 +853,7 @@ mod tests {
         let ask = Ask { host: crate::testing::host("a"), query: data_dir::lock("/data") };
         let step = verify_data_dir.step(&ask.host.clone(), vec![ask], QUORUM_TIMEOUT);
         assert_eq!(awaited(&step, &[Reply::Processes(vec![1])]), WaitStatus::Met);
-        assert!(matches!(awaited(&step, &[Reply::Processes(vec![])]), WaitStatus::Failed(_)));
+        let unused = awaited(&step, &[Reply::Processes(vec![])]);
+        assert!(matches!(unused, WaitStatus::Failed(why) if why.contains("If m has just exited")));
     }
 }
