@@ -391,7 +391,7 @@ fn probe_member(
     let Some(at) = probe::location(attrs) else { return (ProbeResult::NoData, Vec::new()) };
     let size = runner::initial_size(runner, attrs);
     let (result, state) = probe::read(&with_health_url(runner, attrs), &at, size, ask);
-    let log = runner.log(attrs).ok().map(probe::recent).map(|query| (query.clone(), ask(query)));
+    let log = runner.log(attrs).ok().map(|query| (query.clone(), ask(query)));
     // A running process may still be starting.
     let has_exited = state.is_stopped && matches!(result, ProbeResult::Down(_));
     let fatal = match log {

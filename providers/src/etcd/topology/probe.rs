@@ -1,7 +1,5 @@
 //! Identifies and probes an etcd member by its URLs, its data directory and its responses.
 
-use std::time::Duration;
-
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberIdentity, MemberIds, MemberKey, MemberView, ProbeResult};
@@ -182,17 +180,6 @@ pub fn is_from_server(reply: &Reply) -> bool {
     match reply {
         Reply::Failed(failure) => failure.kind.is_certificate_error(),
         other => matches!(other, Reply::Message(_) | Reply::Rejected { .. }),
-    }
-}
-
-/// How far back to search logs for a crash. Exceeds the kubelet's maximum restart backoff.
-const CRASH_LOG_WINDOW: Duration = Duration::from_secs(600);
-
-/// Widens a log query to cover the last crash of a member.
-pub(crate) fn recent(log: Query) -> Query {
-    match log {
-        Query::Log { unit, pod, .. } => Query::Log { unit, pod, within: Some(CRASH_LOG_WINDOW) },
-        other => other,
     }
 }
 
