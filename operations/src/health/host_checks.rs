@@ -75,8 +75,10 @@ pub(super) fn disk_nearly_full(observed: &Observation) -> Option<Problem> {
 /// given the data to its next user.
 pub(super) fn wrong_owner(observed: &Observation) -> Option<Problem> {
     let MemberHost { name, host, user, next_user, data_dir, wal_dir, .. } = &observed.member;
-    let (path, owner) =
-        observed.other_owners.iter().find(|(_, owner)| Some(owner) != next_user.as_ref())?;
+    // A new disk or a bare mount point belongs to root, and has no data to give back.
+    let has_data = |path: &String| path != data_dir || observed.state.has_data;
+    let mut owners = observed.other_owners.iter().filter(|(path, _)| has_data(path));
+    let (path, owner) = owners.find(|(_, owner)| Some(owner) != next_user.as_ref())?;
     if observed.state.api.status.is_ok() {
         return None;
     }

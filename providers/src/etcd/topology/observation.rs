@@ -191,7 +191,7 @@ fn other_owners(member: &MemberHost, ask: &mut Ask<'_>) -> Vec<(String, String)>
     // Root can write anywhere.
     let Some(user) = &member.user else { return Vec::new() };
     let member_dir = format!("{}/member", member.data_dir);
-    let mut paths = vec![member_dir.clone(), format!("{member_dir}/snap")];
+    let mut paths = vec![member.data_dir.clone(), member_dir.clone(), format!("{member_dir}/snap")];
     paths.extend(member.wal_dir.clone());
     let mut owners = Vec::new();
     for path in paths {
