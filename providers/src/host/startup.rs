@@ -98,7 +98,7 @@ pub(crate) fn explain(
     obstacles: &[Obstacle],
 ) -> Diagnostic {
     let host = host.with_address();
-    let mut detail = format!("If {name} stopped, its host {host} could not start it:");
+    let mut lines = Vec::new();
     let mut help: Vec<Help> = Vec::new();
     for Obstacle { need, reason } in obstacles {
         let condition = match need.prevents {
@@ -106,12 +106,18 @@ pub(crate) fn explain(
             Prevents::Boot => "after a reboot: ",
             Prevents::StartWithoutRegistry => "without a registry: ",
         };
-        detail.push_str(&format!("\n  - {condition}{reason}"));
+        // Requirements on nested directories can find the same fault.
+        let line = format!("\n  - {condition}{reason}");
+        if !lines.contains(&line) {
+            lines.push(line);
+        }
         let advice = remediation(&need.requirement);
         if !help.contains(&advice) {
             help.push(advice);
         }
     }
+    let detail =
+        format!("If {name} stopped, its host {host} could not start it:{}", lines.concat());
     Diagnostic::error(summary, detail).help(Help::join(help, "\n"))
 }
 
@@ -137,9 +143,8 @@ fn remediation(requirement: &StartRequirement) -> Help {
                  that."
             )
         }
-        WritableData { path, .. } => {
-            help!("Keep the data, and make {path} writable for the member's user.")
-        }
+        // The reason names the path, which may be below that of the requirement.
+        WritableData { .. } => help!("Keep the data, and make it writable for the member's user."),
         DataExists(_) => {
             help!(
                 "Save a snapshot with `{}`, and then run `{}`.",
