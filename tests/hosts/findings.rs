@@ -88,16 +88,34 @@ fn check_disks_and_owner(workspace: &Workspace) {
         assert_reported(workspace, words);
         lab::on("h2", "umount /var/lib/etcd/member/wal");
     }
-    lab::on("h2", "chown -R root /var/lib/etcd/member/wal; systemctl restart --no-block etcd");
-    lab::on(
-        "h2",
-        "timeout 60 sh -c 'until journalctl -u etcd | grep -q code=exited; do sleep .2; done'",
-    );
-    let advice = "chown -hR etcd /var/lib/etcd";
-    assert_reported(workspace, advice);
-    lab::on("h2", advice);
+    for paths in ["/var/lib/etcd", "-R /var/lib/etcd/member/wal"] {
+        lab::on("h2", &format!("chown root {paths}; systemctl restart etcd || true"));
+        let has_exited = "systemctl show -p SubState etcd | grep -q auto-restart";
+        lab::on("h2", &format!("timeout 60 sh -c 'until {has_exited}; do sleep .2; done'"));
+        let advice = "chown -hR etcd /var/lib/etcd";
+        assert_reported(workspace, advice);
+        lab::on("h2", advice);
+        workspace.run(&APPLY).expect_exit(0);
+        Client::new().wait_until_healthy();
+    }
+}
+
+/// The member has just recovered from a crash loop, and is now killed.
+fn check_error_of_an_earlier_run_is_not_quoted(workspace: &Workspace) {
+    lab::on("h2", "systemctl kill --kill-whom=main -s KILL etcd; systemctl stop etcd");
+    let plan = workspace.run(&["plan"]);
+    assert_prints(&plan, "infra1 is not running");
+    assert!(!plan.err.contains("has exited"), "{}", plan.err);
     workspace.run(&APPLY).expect_exit(0);
-    Client::new().wait_until_healthy();
+}
+
+/// The checks of two directories above it both find the WAL directory.
+fn check_unwritable_directory_is_named_once(workspace: &Workspace) {
+    lab::on("h2", "chmod 0500 /var/lib/etcd/member/wal");
+    let printed = workspace.run(&["status"]).err;
+    assert_eq!(printed.matches("cannot write to /var/lib/etcd/member/wal").count(), 1, "{printed}");
+    assert_eq!(printed.matches("Keep the data").count(), 1, "{printed}");
+    lab::on("h2", "chmod 0700 /var/lib/etcd/member/wal");
 }
 
 /// One downgrade is reverted. During the next, a member loses its data.
@@ -156,6 +174,8 @@ mod slow {
         workspace.run(&APPLY).expect_exit(0);
         assert_no_findings(&workspace);
         check_disks_and_owner(&workspace);
+        check_error_of_an_earlier_run_is_not_quoted(&workspace);
+        check_unwritable_directory_is_named_once(&workspace);
         check_downgrades(&workspace);
     }
 
