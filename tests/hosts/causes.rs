@@ -207,7 +207,9 @@ mod slow {
             let id = list.lines().find(|line| line.contains("infra2")).unwrap().split(',').next();
             // etcd refuses until it has been connected to all members for five seconds.
             std::thread::sleep(Duration::from_secs(6));
-            self.workspace.run(&["etcdctl", "member", "remove", id.unwrap()]).expect_exit(0);
+            // A member that gets the request for its own removal may stop before it answers.
+            let removal = self.client.run(HOSTS[0].2, &["member", "remove", id.unwrap()]);
+            assert!(removal.status.success(), "{}", cluster::combined_output(&removal));
             self.assert_cause("member_exited", &["permanently removed"]);
             let status = self.workspace.run(&["status"]).expect_exit(3).out;
             assert!(status.lines().last().unwrap().contains("2 of 2 voting"), "{status}");
