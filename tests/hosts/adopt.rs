@@ -153,146 +153,141 @@ fn adopt_rejects_unsupported_clusters() {
     assert!(!workspace.work().join("main.hcl").exists());
 }
 
-mod slow {
-    use super::*;
-
-    /// Popular guides restore a snapshot to a new directory and only repoint the volume. The old
-    /// directory then looks like the member's data but lacks later writes.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn adopted_member_keeps_its_current_data_directory() {
-        lab::reset();
-        let maker = Workspace::static_pods().single_member();
-        maker.run(&APPLY).expect_exit(0);
-        check_static_pod_firewall(&maker);
-        lab::on(
-            "h1",
-            "mv /etc/kubernetes/manifests/etcd.yaml /root
-         while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
-         cp -a /var/lib/etcd /var/lib/etcd-from-backup
-         sed -i 's,path: /var/lib/etcd$,path: /var/lib/etcd-from-backup,' /root/etcd.yaml
-         mv /root/etcd.yaml /etc/kubernetes/manifests",
-        );
-        let client = Client::new();
-        client.wait_until_healthy();
-        for key in 0..20 {
-            let put = client.run(ADDRESSES[0], &["put", &format!("later/{key}"), "yes"]);
-            assert!(put.status.success());
-        }
-        let refused = maker.run(&APPLY);
-        assert_ne!(refused.code, Some(0), "{}", refused.out);
-
-        let workspace = Workspace::empty();
-        workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
-        workspace.run(&APPLY).expect_exit(0);
-        std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
-        workspace.edit("    \"infra0\",\n", "");
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-        let later = client.keys("later/").into_iter().filter(|key| !key.is_empty());
-        assert_eq!(later.count(), 20);
+/// Popular guides restore a snapshot to a new directory and only repoint the volume. The old
+/// directory then looks like the member's data but lacks later writes.
+#[test]
+#[ignore = "needs the lab"]
+fn adopted_member_keeps_its_current_data_directory() {
+    lab::reset();
+    let maker = Workspace::static_pods().single_member();
+    maker.run(&APPLY).expect_exit(0);
+    check_static_pod_firewall(&maker);
+    lab::on(
+        "h1",
+        "mv /etc/kubernetes/manifests/etcd.yaml /root
+     while grep -qsx etcd /proc/[0-9]*/comm; do sleep 0.2; done
+     cp -a /var/lib/etcd /var/lib/etcd-from-backup
+     sed -i 's,path: /var/lib/etcd$,path: /var/lib/etcd-from-backup,' /root/etcd.yaml
+     mv /root/etcd.yaml /etc/kubernetes/manifests",
+    );
+    let client = Client::new();
+    client.wait_until_healthy();
+    for key in 0..20 {
+        let put = client.run(ADDRESSES[0], &["put", &format!("later/{key}"), "yes"]);
+        assert!(put.status.success());
     }
+    let refused = maker.run(&APPLY);
+    assert_ne!(refused.code, Some(0), "{}", refused.out);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn existing_clusters_are_adopted() {
-        for layout in LAYOUTS.iter().filter(|layout| lab::is_wanted(layout.name, true)) {
-            println!("{}", layout.name);
-            lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-            layout.make();
-            check_adoption(layout);
-        }
-    }
+    let workspace = Workspace::empty();
+    workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+    workspace.run(&APPLY).expect_exit(0);
+    std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
+    workspace.edit("    \"infra0\",\n", "");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+    let later = client.keys("later/").into_iter().filter(|key| !key.is_empty());
+    assert_eq!(later.count(), 20);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn kubespray_is_named_and_its_return_is_noticed_and_undone() {
-        const FILES: &str = "/etc/etcd.env /etc/systemd/system/etcd.service";
-        let layout = LAYOUTS.iter().find(|layout| layout.name == "kubespray").unwrap();
+#[test]
+#[ignore = "needs the lab"]
+fn existing_clusters_are_adopted() {
+    for layout in LAYOUTS.iter().filter(|layout| lab::is_wanted(layout.name, true)) {
+        println!("{}", layout.name);
         lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
         layout.make();
-        let [ca, certificate, key, ca_key] = layout.pki.map(str::to_owned);
-        let client = Client::with("h1", [ca, certificate, key]);
-        client.wait_until_healthy();
-        let workspace = Workspace::empty();
-        let adopted = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
-        assert!(adopted.err.contains("--skip-tags=etcd"), "{}", adopted.err);
-        let key = lab::on("h1", &format!("cat {ca_key}"));
-        std::fs::write(workspace.work().join("key.vars"), format!("ca_key = <<EOT\n{key}EOT\n"))
-            .unwrap();
-        workspace.run(&[&APPLY[..], &["-var-file=key.vars"]].concat()).expect_exit(0);
-        workspace.shell("rm imports.hcl key.vars");
-        let is_noticed =
-            || workspace.run(&["status"]).err.contains("Kubespray has taken etcd back");
-        assert!(!is_noticed());
-
-        let hosts = ["h1", "h2", "h3"];
-        for (host, name) in hosts.into_iter().zip(layout.members) {
-            lab::on(host, &format!("tar -cPf /root/kubespray.tar {FILES}"));
-            workspace.edit(&format!("    \"{name}\",\n"), "");
-        }
-        for (from, to) in layout.upgrade {
-            workspace.edit(from, &to.replace("RELEASE", &release("3.5.36")));
-        }
-        workspace.run(&APPLY).expect_exit(0);
-        assert!(!is_noticed());
-
-        for host in hosts {
-            lab::on(
-                host,
-                "tar -xPf /root/kubespray.tar; systemctl daemon-reload; systemctl restart etcd",
-            );
-        }
-        client.wait_until_healthy();
-        assert!(is_noticed());
-        workspace.run(&APPLY).expect_exit(0);
-        assert!(!is_noticed());
-        workspace.run(&PLAN).expect_exit(0);
+        check_adoption(layout);
     }
+}
 
-    /// The state is lost, and with it the only copy of the CA key. The members can still be
-    /// adopted, and the CA rotated before it expires.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn cluster_is_adopted_after_state_loss() {
-        lab::reset();
-        Workspace::new().run(&APPLY).expect_exit(0);
-        let client = Client::new();
-        let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-        let refused = Workspace::new().run(&PLAN).expect_exit(1);
-        assert!(refused.errors().contains("adopt HOST"), "{}", refused.errors());
+#[test]
+#[ignore = "needs the lab"]
+fn kubespray_is_named_and_its_return_is_noticed_and_undone() {
+    const FILES: &str = "/etc/etcd.env /etc/systemd/system/etcd.service";
+    let layout = LAYOUTS.iter().find(|layout| layout.name == "kubespray").unwrap();
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    layout.make();
+    let [ca, certificate, key, ca_key] = layout.pki.map(str::to_owned);
+    let client = Client::with("h1", [ca, certificate, key]);
+    client.wait_until_healthy();
+    let workspace = Workspace::empty();
+    let adopted = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+    assert!(adopted.err.contains("--skip-tags=etcd"), "{}", adopted.err);
+    let key = lab::on("h1", &format!("cat {ca_key}"));
+    std::fs::write(workspace.work().join("key.vars"), format!("ca_key = <<EOT\n{key}EOT\n"))
+        .unwrap();
+    workspace.run(&[&APPLY[..], &["-var-file=key.vars"]].concat()).expect_exit(0);
+    workspace.shell("rm imports.hcl key.vars");
+    let is_noticed = || workspace.run(&["status"]).err.contains("Kubespray has taken etcd back");
+    assert!(!is_noticed());
 
-        let workspace = Workspace::empty();
-        let before = host_fingerprints();
-        workspace.run(&["adopt", "root@10.77.0.12"]).expect_exit(0);
-        workspace.run(&APPLY).expect_exit(0);
-        std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
-        workspace.run(&PLAN).expect_exit(0);
-        for name in ["infra0", "infra1", "infra2"] {
-            workspace.edit(&format!("    \"{name}\",\n"), "");
-        }
-        workspace.run(&APPLY).expect_exit(0);
-        assert_eq!(host_fingerprints(), before);
-        let renewed = "-replace=module.etcd.pki_certificate.member[\"infra0\"]";
-        let refused = workspace.run(&["plan", renewed]).expect_exit(1);
-        assert!(refused.errors().contains("The CA has no key"), "{}", refused.errors());
-
-        let authorities =
-            |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
-        let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""].map(authorities);
-        workspace.edit("  ca_certificate_pem", &steps[0]);
-        workspace.run(&APPLY).expect_exit(0);
-        traffic.end(&client).assert_no_disruption();
-        // Clients get the new ca.crt before the second step.
-        let client = Client::new();
-        let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-        workspace.edit(&steps[0], &steps[1]);
-        workspace.run(&APPLY).expect_exit(0);
-        traffic.end(&client).assert_no_disruption();
-        workspace.edit(&steps[1], &steps[2]);
-        workspace.edit("ca_certificate_pem =", "# ca_certificate_pem =");
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-        Client::new().wait_until_healthy();
+    let hosts = ["h1", "h2", "h3"];
+    for (host, name) in hosts.into_iter().zip(layout.members) {
+        lab::on(host, &format!("tar -cPf /root/kubespray.tar {FILES}"));
+        workspace.edit(&format!("    \"{name}\",\n"), "");
     }
+    for (from, to) in layout.upgrade {
+        workspace.edit(from, &to.replace("RELEASE", &release("3.5.36")));
+    }
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(!is_noticed());
+
+    for host in hosts {
+        lab::on(
+            host,
+            "tar -xPf /root/kubespray.tar; systemctl daemon-reload; systemctl restart etcd",
+        );
+    }
+    client.wait_until_healthy();
+    assert!(is_noticed());
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(!is_noticed());
+    workspace.run(&PLAN).expect_exit(0);
+}
+
+/// The state is lost, and with it the only copy of the CA key. The members can still be
+/// adopted, and the CA rotated before it expires.
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_is_adopted_after_state_loss() {
+    lab::reset();
+    Workspace::new().run(&APPLY).expect_exit(0);
+    let client = Client::new();
+    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
+    let refused = Workspace::new().run(&PLAN).expect_exit(1);
+    assert!(refused.errors().contains("adopt HOST"), "{}", refused.errors());
+
+    let workspace = Workspace::empty();
+    let before = host_fingerprints();
+    workspace.run(&["adopt", "root@10.77.0.12"]).expect_exit(0);
+    workspace.run(&APPLY).expect_exit(0);
+    std::fs::remove_file(workspace.work().join("imports.hcl")).unwrap();
+    workspace.run(&PLAN).expect_exit(0);
+    for name in ["infra0", "infra1", "infra2"] {
+        workspace.edit(&format!("    \"{name}\",\n"), "");
+    }
+    workspace.run(&APPLY).expect_exit(0);
+    assert_eq!(host_fingerprints(), before);
+    let renewed = "-replace=module.etcd.pki_certificate.member[\"infra0\"]";
+    let refused = workspace.run(&["plan", renewed]).expect_exit(1);
+    assert!(refused.errors().contains("The CA has no key"), "{}", refused.errors());
+
+    let authorities =
+        |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
+    let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""].map(authorities);
+    workspace.edit("  ca_certificate_pem", &steps[0]);
+    workspace.run(&APPLY).expect_exit(0);
+    traffic.end(&client).assert_no_disruption();
+    // Clients get the new ca.crt before the second step.
+    let client = Client::new();
+    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
+    workspace.edit(&steps[0], &steps[1]);
+    workspace.run(&APPLY).expect_exit(0);
+    traffic.end(&client).assert_no_disruption();
+    workspace.edit(&steps[1], &steps[2]);
+    workspace.edit("ca_certificate_pem =", "# ca_certificate_pem =");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+    Client::new().wait_until_healthy();
 }

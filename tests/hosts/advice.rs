@@ -101,40 +101,35 @@ impl Scenario {
     }
 }
 
-mod slow {
-    use super::*;
-
-    /// Other tests cover the advice for quorum loss (`restore_recovers_from_two_of_five_members`)
-    /// and, in the simulation, for changed addresses.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn following_advice_repairs_the_cluster() {
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        let workspace = Workspace::new();
-        workspace.run(&APPLY).expect_exit(0);
-        let scenario = Scenario { workspace, client: Client::new() };
-        let all = [
-            Advice::NeverStarted(String::new()),
-            Advice::UnknownLearner(String::new()),
-            Advice::DamagedData,
-        ];
-        for advice in all {
-            println!("-- {advice:?}");
-            match advice {
-                Advice::NeverStarted(_) => scenario.never_started(),
-                Advice::UnknownLearner(_) => scenario.unknown_learner(),
-                Advice::DamagedData => scenario.damaged_data(),
-                // `defrag_recovers_a_full_database` covers this.
-                Advice::FullDatabase => {}
-                // `data_faults` covers this.
-                Advice::DataDiffers(_) => {}
-                // Divergent member data cannot be provoked here. Other tests, including those of
-                // `adopt`, cover the rest.
-                Advice::InconsistentData | Advice::NoQuorum(_) | Advice::AddressesChanged => {}
-                Advice::PossiblyLost(_) | Advice::PeerUrlMismatch(..) | Advice::UnsupportedName => {
-                }
-            }
-            scenario.assert_converged();
+/// Other tests cover the advice for quorum loss (`restore_recovers_from_two_of_five_members`)
+/// and, in the simulation, for changed addresses.
+#[test]
+#[ignore = "needs the lab"]
+fn following_advice_repairs_the_cluster() {
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    let workspace = Workspace::new();
+    workspace.run(&APPLY).expect_exit(0);
+    let scenario = Scenario { workspace, client: Client::new() };
+    let all = [
+        Advice::NeverStarted(String::new()),
+        Advice::UnknownLearner(String::new()),
+        Advice::DamagedData,
+    ];
+    for advice in all {
+        println!("-- {advice:?}");
+        match advice {
+            Advice::NeverStarted(_) => scenario.never_started(),
+            Advice::UnknownLearner(_) => scenario.unknown_learner(),
+            Advice::DamagedData => scenario.damaged_data(),
+            // `defrag_recovers_a_full_database` covers this.
+            Advice::FullDatabase => {}
+            // `data_faults` covers this.
+            Advice::DataDiffers(_) => {}
+            // Divergent member data cannot be provoked here. Other tests, including those of
+            // `adopt`, cover the rest.
+            Advice::InconsistentData | Advice::NoQuorum(_) | Advice::AddressesChanged => {}
+            Advice::PossiblyLost(_) | Advice::PeerUrlMismatch(..) | Advice::UnsupportedName => {}
         }
+        scenario.assert_converged();
     }
 }

@@ -208,46 +208,42 @@ fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
     }
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn old_state_does_not_restore_an_old_backup() {
+    lab::lab(&["reset", "h1"]);
+    let server = S3Server::start("backup", SECRET);
+    server.request(&["-X", "PUT"], "backups").unwrap();
+    let mut workspace = Workspace::single_service("");
+    configure_uploads(&mut workspace);
+    workspace.run(&APPLY).expect_exit(0);
+    put("key/before");
+    run_jobs(&server, &["h1"]);
+    workspace.keep();
+    workspace.run(&RESTORE).expect_exit(0);
+    put("key/after");
+    let newest = format!("{PREFIX}{}", run_jobs(&server, &["h1"]).pop().unwrap());
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn old_state_does_not_restore_an_old_backup() {
-        lab::lab(&["reset", "h1"]);
-        let server = S3Server::start("backup", SECRET);
-        server.request(&["-X", "PUT"], "backups").unwrap();
-        let mut workspace = Workspace::single_service("");
-        configure_uploads(&mut workspace);
-        workspace.run(&APPLY).expect_exit(0);
-        put("key/before");
-        run_jobs(&server, &["h1"]);
-        workspace.keep();
-        workspace.run(&RESTORE).expect_exit(0);
-        put("key/after");
-        let newest = format!("{PREFIX}{}", run_jobs(&server, &["h1"]).pop().unwrap());
+    lab::lab(&["reset", "h1"]);
+    workspace.restore();
+    let refused = workspace.run(&RESTORE);
+    assert_ne!(refused.code, Some(0));
+    assert_prints(&refused, "The state may be old");
+    assert_prints(&refused, &newest);
+    workspace.run(&[RESTORE[0], RESTORE[1], &newest]).expect_exit(0);
+    assert!(Client::new().keys("key").contains("key/after"));
+}
 
-        lab::lab(&["reset", "h1"]);
-        workspace.restore();
-        let refused = workspace.run(&RESTORE);
-        assert_ne!(refused.code, Some(0));
-        assert_prints(&refused, "The state may be old");
-        assert_prints(&refused, &newest);
-        workspace.run(&[RESTORE[0], RESTORE[1], &newest]).expect_exit(0);
-        assert!(Client::new().keys("key").contains("key/after"));
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
-        lab::reset();
-        // The documented procedure covers systemd.
-        let (server, mut workspace) = (S3Server::start("backup", SECRET), Workspace::static_pods());
-        check_first_apply(&mut workspace, &server);
-        let newest = check_uploads(&server);
-        put("key/lost");
-        check_catalog(&workspace, &newest);
-        check_errors(&mut workspace, &server, &newest);
-        check_disaster_recovery(&workspace, &server, &newest);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_is_rebuilt_from_encrypted_snapshots_in_a_bucket() {
+    lab::reset();
+    // The documented procedure covers systemd.
+    let (server, mut workspace) = (S3Server::start("backup", SECRET), Workspace::static_pods());
+    check_first_apply(&mut workspace, &server);
+    let newest = check_uploads(&server);
+    put("key/lost");
+    check_catalog(&workspace, &newest);
+    check_errors(&mut workspace, &server, &newest);
+    check_disaster_recovery(&workspace, &server, &newest);
 }

@@ -115,60 +115,54 @@ fn check_host_replacement(workspace: &Workspace) {
     lab::lab(&["reset", "h3"]);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn ca_is_rotated_and_a_failed_host_is_replaced_without_losing_writes() {
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    let workspace = Workspace::new();
+    let (apply, arguments) = secrets::watching_hosts(&secrets::SERVICE, || {
+        secrets::watching_arguments(|| workspace.run(&APPLY))
+    });
+    apply.expect_exit(0);
+    Client::new().assert_requires_client_certificate();
+    check_ca_rotation(&workspace);
+    secrets::assert_not_leaked(&secrets::SERVICE, &workspace, &arguments);
+    check_host_replacement(&workspace);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn ca_is_rotated_and_a_failed_host_is_replaced_without_losing_writes() {
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        let workspace = Workspace::new();
-        let (apply, arguments) = secrets::watching_hosts(&secrets::SERVICE, || {
-            secrets::watching_arguments(|| workspace.run(&APPLY))
-        });
-        apply.expect_exit(0);
-        Client::new().assert_requires_client_certificate();
-        check_ca_rotation(&workspace);
-        secrets::assert_not_leaked(&secrets::SERVICE, &workspace, &arguments);
-        check_host_replacement(&workspace);
+/// With an expired CA no client can connect, so a one-step rotation disrupts nothing.
+#[test]
+#[ignore = "needs the lab"]
+fn expired_ca_is_rotated_in_one_step() {
+    lab::reset();
+    let workspace = Workspace::new();
+    let (end, (certificate, key)) =
+        (Instant::now() + Duration::from_secs(75), short_lived_ca(Duration::from_secs(75)));
+    fs::write(workspace.work().join("ca.crt"), certificate).unwrap();
+    fs::write(workspace.work().join("ca.key"), key).unwrap();
+    let given =
+        "  ca_certificate_pem = file(\"ca.crt\")\n  ca_private_key_pem = file(\"ca.key\")\n";
+    workspace.with_inputs(given);
+    workspace.run(&APPLY).expect_exit(0);
+    let old = Client::new();
+    assert!(old.run(ADDRESSES[0], &["put", "x", "kept"]).status.success());
+    let id = old.assert_one_cluster(&ADDRESSES);
+
+    std::thread::sleep(end.saturating_duration_since(Instant::now()) + Duration::from_secs(2));
+    assert!(!old.run(ADDRESSES[0], &["get", "x", "--command-timeout=3s"]).status.success());
+    let status = workspace.run(&["status"]).expect_exit(3);
+    for (_, member, _) in HOSTS {
+        let line = status.out.lines().find(|line| line.trim_start().starts_with(member)).unwrap();
+        let cause = format!("{member}: cannot be queried");
+        assert!(line.contains(" expired ") && status.out.contains(&cause), "{}", status.out);
     }
-
-    /// With an expired CA no client can connect, so a one-step rotation disrupts nothing.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn expired_ca_is_rotated_in_one_step() {
-        lab::reset();
-        let workspace = Workspace::new();
-        let (end, (certificate, key)) =
-            (Instant::now() + Duration::from_secs(75), short_lived_ca(Duration::from_secs(75)));
-        fs::write(workspace.work().join("ca.crt"), certificate).unwrap();
-        fs::write(workspace.work().join("ca.key"), key).unwrap();
-        let given =
-            "  ca_certificate_pem = file(\"ca.crt\")\n  ca_private_key_pem = file(\"ca.key\")\n";
-        workspace.with_inputs(given);
-        workspace.run(&APPLY).expect_exit(0);
-        let old = Client::new();
-        assert!(old.run(ADDRESSES[0], &["put", "x", "kept"]).status.success());
-        let id = old.assert_one_cluster(&ADDRESSES);
-
-        std::thread::sleep(end.saturating_duration_since(Instant::now()) + Duration::from_secs(2));
-        assert!(!old.run(ADDRESSES[0], &["get", "x", "--command-timeout=3s"]).status.success());
-        let status = workspace.run(&["status"]).expect_exit(3);
-        for (_, member, _) in HOSTS {
-            let line =
-                status.out.lines().find(|line| line.trim_start().starts_with(member)).unwrap();
-            let cause = format!("{member}: cannot be queried");
-            assert!(line.contains(" expired ") && status.out.contains(&cause), "{}", status.out);
-        }
-        workspace.edit(given, "  certificate_authorities = [\"next\"]\n");
-        let applied = workspace.run(&APPLY).expect_exit(0);
-        assert!(applied.err.contains("Replacing an expired CA in one step"), "{}", applied.err);
-        let client = Client::new();
-        assert_eq!(client.assert_one_cluster(&ADDRESSES), id);
-        let kept = cluster::combined_output(
-            &client.run(ADDRESSES[0], &["get", "x", "--print-value-only"]),
-        );
-        assert_eq!(kept, "kept\n");
-        workspace.run(&PLAN).expect_exit(0);
-    }
+    workspace.edit(given, "  certificate_authorities = [\"next\"]\n");
+    let applied = workspace.run(&APPLY).expect_exit(0);
+    assert!(applied.err.contains("Replacing an expired CA in one step"), "{}", applied.err);
+    let client = Client::new();
+    assert_eq!(client.assert_one_cluster(&ADDRESSES), id);
+    let kept =
+        cluster::combined_output(&client.run(ADDRESSES[0], &["get", "x", "--print-value-only"]));
+    assert_eq!(kept, "kept\n");
+    workspace.run(&PLAN).expect_exit(0);
 }

@@ -437,14 +437,10 @@ fn check_stale_or_zeroed_disk_serves_no_wrong_data(workspace: &Workspace, client
     }
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn damaged_or_stale_member_spreads_no_wrong_data() {
-        let (workspace, client) = filled_cluster();
-        check_damaged_member_is_named_blocks_rollouts_and_is_no_source(&workspace, &client);
-        check_stale_or_zeroed_disk_serves_no_wrong_data(&workspace, &client);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn damaged_or_stale_member_spreads_no_wrong_data() {
+    let (workspace, client) = filled_cluster();
+    check_damaged_member_is_named_blocks_rollouts_and_is_no_source(&workspace, &client);
+    check_stale_or_zeroed_disk_serves_no_wrong_data(&workspace, &client);
 }

@@ -131,20 +131,16 @@ fn keys_below_an_extra_volume_are_found(cluster: &ServingCluster) {
     lab::on("h4", &format!("cp -p /root/keys.yaml {path}"));
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn changes_reach_the_processes_or_are_refused() {
-        ServingCluster::run_rows(&[
-            ("refused: files", unmounted_and_missing_files_are_refused),
-            ("refused: start", component_that_could_not_start_is_not_stopped),
-            ("refused: kubelet flag", setting_that_a_flag_overrides_is_refused),
-            ("process: flags", process_with_other_flags_is_found_behind_a_correct_manifest),
-            ("process: files", process_that_is_older_than_its_file_is_restarted),
-            ("process: static pod", renewal_names_another_static_pod),
-            ("nested volumes", keys_below_an_extra_volume_are_found),
-        ]);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn changes_reach_the_processes_or_are_refused() {
+    ServingCluster::run_rows(&[
+        ("refused: files", unmounted_and_missing_files_are_refused),
+        ("refused: start", component_that_could_not_start_is_not_stopped),
+        ("refused: kubelet flag", setting_that_a_flag_overrides_is_refused),
+        ("process: flags", process_with_other_flags_is_found_behind_a_correct_manifest),
+        ("process: files", process_that_is_older_than_its_file_is_restarted),
+        ("process: static pod", renewal_names_another_static_pod),
+        ("nested volumes", keys_below_an_extra_volume_are_found),
+    ]);
 }

@@ -116,65 +116,60 @@ fn check_broken_builds(workspace: &Workspace) {
     assert_installed("3.5.36");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn package_moves_to_a_release_and_broken_builds_cause_no_outage() {
+    let workspace = packaged();
+    // Removing the package must not stop the service, and the user stays the same.
+    workspace.shell(&format!("cp -rs {} mirror", lab::mirror()));
+    workspace.edit("# INPUTS", "etcd_mirror = \"mirror\"\n  etcd_version = \"3.5.36\"\n  # INPUTS");
+    apply_under_load(&workspace, 0);
+    assert_installed("3.5.36");
+    assert_eq!(lab::on("h1", "test ! -e /usr/bin/etcd && apt-mark showhold"), "");
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn package_moves_to_a_release_and_broken_builds_cause_no_outage() {
-        let workspace = packaged();
-        // Removing the package must not stop the service, and the user stays the same.
-        workspace.shell(&format!("cp -rs {} mirror", lab::mirror()));
-        workspace
-            .edit("# INPUTS", "etcd_mirror = \"mirror\"\n  etcd_version = \"3.5.36\"\n  # INPUTS");
-        apply_under_load(&workspace, 0);
-        assert_installed("3.5.36");
-        assert_eq!(lab::on("h1", "test ! -e /usr/bin/etcd && apt-mark showhold"), "");
+    // The members would restart, and then reject every write.
+    let quota = "extra_args = { quota-backend-bytes = \"10000\" }";
+    workspace.edit("# INPUTS", quota);
+    let refused = workspace.run(&APPLY).expect_exit(1);
+    assert!(refused.err.contains("Database exceeds the space quota"), "{}", refused.err);
+    workspace.edit(quota, "# INPUTS");
 
-        // The members would restart, and then reject every write.
-        let quota = "extra_args = { quota-backend-bytes = \"10000\" }";
-        workspace.edit("# INPUTS", quota);
-        let refused = workspace.run(&APPLY).expect_exit(1);
-        assert!(refused.err.contains("Database exceeds the space quota"), "{}", refused.err);
-        workspace.edit(quota, "# INPUTS");
+    check_broken_builds(&workspace);
 
-        check_broken_builds(&workspace);
+    workspace.edit("3.5.36", VERSION);
+    workspace.edit("# extra_args =", "extra_args =");
+    workspace.edit("# snapshots =", "snapshots =");
+    apply_under_load(&workspace, 0);
+    assert_installed(VERSION);
+    assert_eq!(recommendations(&workspace), [""; 0]);
 
-        workspace.edit("3.5.36", VERSION);
-        workspace.edit("# extra_args =", "extra_args =");
-        workspace.edit("# snapshots =", "snapshots =");
-        apply_under_load(&workspace, 0);
-        assert_installed(VERSION);
-        assert_eq!(recommendations(&workspace), [""; 0]);
+    // The keys and the data get another owner.
+    workspace.edit("# INPUTS", "user = \"store\"");
+    apply_under_load(&workspace, 0);
+    assert_eq!(lab::on("h1", "stat -c %U /etc/etcd/member.key"), "store\n");
+    workspace.run(&PLAN).expect_exit(0);
+}
 
-        // The keys and the data get another owner.
-        workspace.edit("# INPUTS", "user = \"store\"");
-        apply_under_load(&workspace, 0);
-        assert_eq!(lab::on("h1", "stat -c %U /etc/etcd/member.key"), "store\n");
-        workspace.run(&PLAN).expect_exit(0);
+#[test]
+#[ignore = "needs the lab"]
+fn init_and_apply_need_no_package_manager() {
+    lab::reset();
+    for (host, ..) in HOSTS {
+        lab::on(
+            host,
+            "systemctl stop kubelet; rm -f /usr/bin/apt* /usr/bin/dpkg* $(which kubelet)",
+        );
     }
+    let workspace = Workspace::empty();
+    // The lab's network has no route to GitHub.
+    let refused = init(&workspace, &[], 3);
+    assert!(refused.contains("Cannot download etcd") && refused.contains("-etcd-package"));
+    assert!(!workspace.work().join("main.hcl").exists());
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn init_and_apply_need_no_package_manager() {
-        lab::reset();
-        for (host, ..) in HOSTS {
-            lab::on(
-                host,
-                "systemctl stop kubelet; rm -f /usr/bin/apt* /usr/bin/dpkg* $(which kubelet)",
-            );
-        }
-        let workspace = Workspace::empty();
-        // The lab's network has no route to GitHub.
-        let refused = init(&workspace, &[], 3);
-        assert!(refused.contains("Cannot download etcd") && refused.contains("-etcd-package"));
-        assert!(!workspace.work().join("main.hcl").exists());
-
-        init(&workspace, &[&format!("-etcd-mirror={}", lab::mirror())], 0);
-        workspace.run(&["fmt", "-check"]).expect_exit(0);
-        workspace.run(&APPLY).expect_exit(0);
-        assert_installed(VERSION);
-        assert_eq!(recommendations(&workspace), [""; 0]);
-        workspace.run(&PLAN).expect_exit(0);
-    }
+    init(&workspace, &[&format!("-etcd-mirror={}", lab::mirror())], 0);
+    workspace.run(&["fmt", "-check"]).expect_exit(0);
+    workspace.run(&APPLY).expect_exit(0);
+    assert_installed(VERSION);
+    assert_eq!(recommendations(&workspace), [""; 0]);
+    workspace.run(&PLAN).expect_exit(0);
 }

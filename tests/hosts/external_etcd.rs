@@ -168,54 +168,49 @@ fn check_commands_in_the_findings_renew_the_certificates(workspace: &Workspace) 
     assert!(!status().expect_exit(0).out.contains("kubernetes_certificate"));
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn stacked_node_survives_kubeadm_upgrade_and_expired_certificates() {
+    lab::reset();
+    script("layout", &["stacked", "1", "10.77.0.11:6443"]);
+    judge::deploy("h1");
+    let workspace = adopt();
+    check_flags_and_guard_survive_kubeadm_upgrade(&workspace);
+    // The only member has just restarted, and kubeadm needs the API server.
+    wait_for_api_server("h1");
+    check_commands_in_the_findings_renew_the_certificates(&workspace);
+    judge::assert_new_pod_works();
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn stacked_node_survives_kubeadm_upgrade_and_expired_certificates() {
-        lab::reset();
-        script("layout", &["stacked", "1", "10.77.0.11:6443"]);
-        judge::deploy("h1");
-        let workspace = adopt();
-        check_flags_and_guard_survive_kubeadm_upgrade(&workspace);
-        // The only member has just restarted, and kubeadm needs the API server.
-        wait_for_api_server("h1");
-        check_commands_in_the_findings_renew_the_certificates(&workspace);
-        judge::assert_new_pod_works();
-    }
+/// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
+#[test]
+#[ignore = "needs the lab"]
+fn stacked_cluster_stays_usable_for_kubeadm() {
+    lab::reset();
+    script("layout", &["stacked", "1", "10.77.0.11:6443", "1.33.4"]);
+    judge::deploy("h1");
+    let workspace = adopt();
+    judge::service_keeps_serving(|| upgrade("h1", "apply v1.34.3 --yes"));
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", "keep_existing_config = []");
+    let refused = workspace.run(&APPLY).expect_exit(1).errors();
+    assert!(refused.contains("image = \"registry.k8s.io/etcd:3.6.5-0\""), "{refused}");
+    workspace.edit("etcd:3.5.21-0", "etcd:3.6.5-0");
+    let accepted = workspace.run(&APPLY).expect_exit(0).out;
+    assert!(!accepted.contains("generate RSA"), "{accepted}");
 
-    /// kubeadm upgrades etcd and renews its certificates. After a CA rotation, it can still sign.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn stacked_cluster_stays_usable_for_kubeadm() {
-        lab::reset();
-        script("layout", &["stacked", "1", "10.77.0.11:6443", "1.33.4"]);
-        judge::deploy("h1");
-        let workspace = adopt();
-        judge::service_keeps_serving(|| upgrade("h1", "apply v1.34.3 --yes"));
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.edit("keep_existing_config = [\n    \"h1\",\n  ]", "keep_existing_config = []");
-        let refused = workspace.run(&APPLY).expect_exit(1).errors();
-        assert!(refused.contains("image = \"registry.k8s.io/etcd:3.6.5-0\""), "{refused}");
-        workspace.edit("etcd:3.5.21-0", "etcd:3.6.5-0");
-        let accepted = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(!accepted.contains("generate RSA"), "{accepted}");
-
-        let list =
-            |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
-        let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\""].map(list);
-        workspace.edit("  ca_certificate_pem", &steps[0]);
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.edit(&steps[0], &steps[1]);
-        let rotated = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(rotated.contains("The new CA key replaces kubeadm's copy"), "{rotated}");
-        lab::on("h1", "kubeadm certs renew all");
-        let renewed = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(!renewed.contains("generate RSA"), "{renewed}");
-        workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
-        lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
-        judge::assert_new_pod_works();
-        workspace.run(&PLAN).expect_exit(0);
-    }
+    let list = |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
+    let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\""].map(list);
+    workspace.edit("  ca_certificate_pem", &steps[0]);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.edit(&steps[0], &steps[1]);
+    let rotated = workspace.run(&APPLY).expect_exit(0).out;
+    assert!(rotated.contains("The new CA key replaces kubeadm's copy"), "{rotated}");
+    lab::on("h1", "kubeadm certs renew all");
+    let renewed = workspace.run(&APPLY).expect_exit(0).out;
+    assert!(!renewed.contains("generate RSA"), "{renewed}");
+    workspace.run(&["reboot", "-auto-approve"]).expect_exit(0);
+    lab::on("h1", "kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz");
+    judge::assert_new_pod_works();
+    workspace.run(&PLAN).expect_exit(0);
 }

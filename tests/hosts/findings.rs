@@ -163,51 +163,47 @@ fn missing_data_and_a_silent_member_are_named() {
     workspace.run(&["status"]).expect_exit(0);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn plan_and_status_report_disks_owners_and_downgrades() {
+    lab::reset();
+    let workspace = Workspace::services("3.7.4");
+    workspace.run(&APPLY).expect_exit(0);
+    assert_no_findings(&workspace);
+    check_disks_and_owner(&workspace);
+    check_error_of_an_earlier_run_is_not_quoted(&workspace);
+    check_unwritable_directory_is_named_once(&workspace);
+    check_downgrades(&workspace);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn plan_and_status_report_disks_owners_and_downgrades() {
-        lab::reset();
-        let workspace = Workspace::services("3.7.4");
-        workspace.run(&APPLY).expect_exit(0);
-        assert_no_findings(&workspace);
-        check_disks_and_owner(&workspace);
-        check_error_of_an_earlier_run_is_not_quoted(&workspace);
-        check_unwritable_directory_is_named_once(&workspace);
-        check_downgrades(&workspace);
-    }
+/// The members are static pods, so that kubelet's log is among the possible causes.
+#[test]
+#[ignore = "needs the lab"]
+fn status_reports_slow_disk_clock_skew_and_corruption() {
+    lab::reset();
+    // With the systemd driver, the kubelet moves processes to cgroups that are not throttled.
+    lab::on(
+        "h2",
+        "sed -i /SystemdCgroup/d /etc/containerd/config.toml; systemctl restart containerd",
+    );
+    let slow_down = || lab::lab(&["slowdisk", "h2", "/var/lib/etcd", "20"]);
+    slow_down();
+    let workspace = Workspace::static_pods();
+    workspace.edit("\"1.34.3\"", "\"1.31\"");
+    workspace.run(&APPLY).expect_exit(0);
+    assert_eq!(lab::on("h2", "ls -A /var/lib/etcd"), "lost+found\nmember\n");
 
-    /// The members are static pods, so that kubelet's log is among the possible causes.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn status_reports_slow_disk_clock_skew_and_corruption() {
-        lab::reset();
-        // With the systemd driver, the kubelet moves processes to cgroups that are not throttled.
-        lab::on(
-            "h2",
-            "sed -i /SystemdCgroup/d /etc/containerd/config.toml; systemctl restart containerd",
-        );
-        let slow_down = || lab::lab(&["slowdisk", "h2", "/var/lib/etcd", "20"]);
-        slow_down();
-        let workspace = Workspace::static_pods();
-        workspace.edit("\"1.34.3\"", "\"1.31\"");
-        workspace.run(&APPLY).expect_exit(0);
-        assert_eq!(lab::on("h2", "ls -A /var/lib/etcd"), "lost+found\nmember\n");
+    slow_down();
+    lab::lab(&["clock", "h3", "+900s"]);
+    let client = Client::new();
+    let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
+    let named = findings(&workspace, &["-for=15s"], 2);
+    assert_eq!(named, ["\"slow_disk\" \"infra1\"", "\"clock_skew\" \"infra2\""]);
+    traffic.end(&client).assert_no_disruption();
 
-        slow_down();
-        lab::lab(&["clock", "h3", "+900s"]);
-        let client = Client::new();
-        let traffic = Traffic::begin(&client, &HOSTS.map(|(_, _, address)| address));
-        let named = findings(&workspace, &["-for=15s"], 2);
-        assert_eq!(named, ["\"slow_disk\" \"infra1\"", "\"clock_skew\" \"infra2\""]);
-        traffic.end(&client).assert_no_disruption();
-
-        assert!(client.run(HOSTS[0].2, &["put", "key", "right-value"]).status.success());
-        corrupt_data(&workspace, "h1");
-        client.wait_until_healthy();
-        let named = findings(&workspace, &["-hashkv"], 3);
-        assert_eq!(named, ["\"inconsistent_data\" \"infra0\"", "\"clock_skew\" \"infra2\""]);
-    }
+    assert!(client.run(HOSTS[0].2, &["put", "key", "right-value"]).status.success());
+    corrupt_data(&workspace, "h1");
+    client.wait_until_healthy();
+    let named = findings(&workspace, &["-hashkv"], 3);
+    assert_eq!(named, ["\"inconsistent_data\" \"infra0\"", "\"clock_skew\" \"infra2\""]);
 }

@@ -63,65 +63,59 @@ pub fn check_static_pod_firewall(workspace: &Workspace) {
     assert!(connects("h3", 2379));
 }
 
-mod slow {
-    use super::*;
-
-    fn three_members_with_firewalls() -> Workspace {
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        for host in ["h1", "h2", "h3", "h4"] {
-            lab::on(host, "apt-get update && apt-get install -y nftables");
-        }
-        let workspace = Workspace::new();
-        workspace.with_inputs("clients = [\"10.77.0.1\"]");
-        workspace.run(&APPLY).expect_exit(0);
-        workspace
+fn three_members_with_firewalls() -> Workspace {
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    for host in ["h1", "h2", "h3", "h4"] {
+        lab::on(host, "apt-get update && apt-get install -y nftables");
     }
+    let workspace = Workspace::new();
+    workspace.with_inputs("clients = [\"10.77.0.1\"]");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace
+}
 
-    /// Interrupted removals have left h1 and its peers out of each other's rules, so that only
-    /// existing connections work. The rename issues a certificate and restarts a member.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn members_change_while_a_departing_one_has_outdated_rules() {
-        let workspace = three_members_with_firewalls();
-        // Its peers must be able to ask a departing leader to hand over.
-        let status = workspace.run(&["status", "-json"]).out;
-        let status: serde_json::Value = serde_json::from_str(&status).unwrap();
-        let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
-        let leader = members.find(|member| member["is_leader"] == true).unwrap();
-        let through = format!("-member={}", leader["name"].as_str().unwrap());
-        let list = workspace.run(&["etcdctl", "member", "list"]).out;
-        let first = list.lines().find(|line| line.contains("infra0")).unwrap();
-        let (id, _) = first.split_once(',').unwrap();
-        workspace.run(&["etcdctl", &through, "move-leader", id]).expect_exit(0);
-        for host in ["h2", "h3"] {
-            lab::on(host, "sed -i /10.77.0.11/d /etc/etcd-firewall.nft");
-        }
-        lab::on("h1", "sed -i '/10.77.0.1[23]/d' /etc/etcd-firewall.nft");
-        for host in ["h1", "h2", "h3"] {
-            lab::on(host, "systemctl restart etcd-firewall");
-        }
-        let status = workspace.run(&["status"]).out;
-        assert!(status.contains("2 of 3 voting members healthy"), "{status}");
-
-        workspace.edit("infra0 = \"10.77.0.11\", ", "");
-        workspace.edit("infra1 =", "renamed =");
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
+/// Interrupted removals have left h1 and its peers out of each other's rules, so that only
+/// existing connections work. The rename issues a certificate and restarts a member.
+#[test]
+#[ignore = "needs the lab"]
+fn members_change_while_a_departing_one_has_outdated_rules() {
+    let workspace = three_members_with_firewalls();
+    // Its peers must be able to ask a departing leader to hand over.
+    let status = workspace.run(&["status", "-json"]).out;
+    let status: serde_json::Value = serde_json::from_str(&status).unwrap();
+    let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
+    let leader = members.find(|member| member["is_leader"] == true).unwrap();
+    let through = format!("-member={}", leader["name"].as_str().unwrap());
+    let list = workspace.run(&["etcdctl", "member", "list"]).out;
+    let first = list.lines().find(|line| line.contains("infra0")).unwrap();
+    let (id, _) = first.split_once(',').unwrap();
+    workspace.run(&["etcdctl", &through, "move-leader", id]).expect_exit(0);
+    for host in ["h2", "h3"] {
+        lab::on(host, "sed -i /10.77.0.11/d /etc/etcd-firewall.nft");
     }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn leader_is_replaced_behind_the_firewall() {
-        let workspace = three_members_with_firewalls();
-        let status: serde_json::Value =
-            serde_json::from_str(&workspace.run(&["status", "-json"]).out).unwrap();
-        let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
-        let leader = members.position(|member| member["is_leader"] == true).unwrap();
-        workspace.edit(
-            &format!("infra{leader} = \"10.77.0.1{}\"", leader + 1),
-            "infra3 = \"10.77.0.14\"",
-        );
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
+    lab::on("h1", "sed -i '/10.77.0.1[23]/d' /etc/etcd-firewall.nft");
+    for host in ["h1", "h2", "h3"] {
+        lab::on(host, "systemctl restart etcd-firewall");
     }
+    let status = workspace.run(&["status"]).out;
+    assert!(status.contains("2 of 3 voting members healthy"), "{status}");
+
+    workspace.edit("infra0 = \"10.77.0.11\", ", "");
+    workspace.edit("infra1 =", "renamed =");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn leader_is_replaced_behind_the_firewall() {
+    let workspace = three_members_with_firewalls();
+    let status: serde_json::Value =
+        serde_json::from_str(&workspace.run(&["status", "-json"]).out).unwrap();
+    let mut members = status["clusters"][0]["members"].as_array().unwrap().iter();
+    let leader = members.position(|member| member["is_leader"] == true).unwrap();
+    workspace
+        .edit(&format!("infra{leader} = \"10.77.0.1{}\"", leader + 1), "infra3 = \"10.77.0.14\"");
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
 }

@@ -403,12 +403,8 @@ fn mistakes_with_services_are_reported() {
     check_faults(SERVICE_FAULTS, Workspace::new);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn mistakes_with_static_pods_are_reported() {
-        check_faults(STATIC_POD_FAULTS, Workspace::static_pods);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn mistakes_with_static_pods_are_reported() {
+    check_faults(STATIC_POD_FAULTS, Workspace::static_pods);
 }

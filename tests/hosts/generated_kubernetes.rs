@@ -53,48 +53,44 @@ fn import(workspace: &Workspace, hosts: &[&str]) {
     assert_eq!(running(), before);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn configurations_of_other_projects_are_adopted_or_declined_with_the_reason() {
-        for (name, reason) in CONFIGURATIONS {
-            if !lab::is_wanted(name, true) {
-                continue;
-            }
-            set_up_node(name);
-            let workspace = Workspace::empty();
-            let warnings = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0).err;
-            assert_eq!(warnings.contains(DECLINED), reason.is_some(), "{name}: {warnings}");
-            match reason {
-                Some(reason) => assert!(warnings.contains(reason), "{name}: {warnings}"),
-                None => import(&workspace, &["h1"]),
-            }
-            println!("row passed: {name}");
+#[test]
+#[ignore = "needs the lab"]
+fn configurations_of_other_projects_are_adopted_or_declined_with_the_reason() {
+    for (name, reason) in CONFIGURATIONS {
+        if !lab::is_wanted(name, true) {
+            continue;
         }
-    }
-
-    /// The named host is a member, so `adopt` has to find the API servers in etcd.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn cluster_with_the_external_etcd_of_the_guide_is_adopted_and_reconfigured() {
-        lab::lab(&["down"]);
-        lab::lab(&["up", "5"]);
-        for node in ["h4", "h5"] {
-            lab::lab(&["kubernetes", node]);
-        }
-        script("guide", &["--mux", "--kubernetes"]);
+        set_up_node(name);
         let workspace = Workspace::empty();
         let warnings = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0).err;
-        assert!(!warnings.contains(DECLINED), "{warnings}");
-        import(&workspace, &["h1", "h2", "h3", "h4", "h5"]);
-
-        workspace.edit("dns = {", "scheduler = { extraArgs = { v = \"2\" } }\ndns = {");
-        workspace.run(&APPLY).expect_exit(0);
-        for node in ["h4", "h5"] {
-            lab::on(node, "grep -a -e --v=2 /proc/$(pidof kube-scheduler)/cmdline");
+        assert_eq!(warnings.contains(DECLINED), reason.is_some(), "{name}: {warnings}");
+        match reason {
+            Some(reason) => assert!(warnings.contains(reason), "{name}: {warnings}"),
+            None => import(&workspace, &["h1"]),
         }
-        workspace.run(&PLAN).expect_exit(0);
+        println!("row passed: {name}");
     }
+}
+
+/// The named host is a member, so `adopt` has to find the API servers in etcd.
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_with_the_external_etcd_of_the_guide_is_adopted_and_reconfigured() {
+    lab::lab(&["down"]);
+    lab::lab(&["up", "5"]);
+    for node in ["h4", "h5"] {
+        lab::lab(&["kubernetes", node]);
+    }
+    script("guide", &["--mux", "--kubernetes"]);
+    let workspace = Workspace::empty();
+    let warnings = workspace.run(&["adopt", "root@10.77.0.11"]).expect_exit(0).err;
+    assert!(!warnings.contains(DECLINED), "{warnings}");
+    import(&workspace, &["h1", "h2", "h3", "h4", "h5"]);
+
+    workspace.edit("dns = {", "scheduler = { extraArgs = { v = \"2\" } }\ndns = {");
+    workspace.run(&APPLY).expect_exit(0);
+    for node in ["h4", "h5"] {
+        lab::on(node, "grep -a -e --v=2 /proc/$(pidof kube-scheduler)/cmdline");
+    }
+    workspace.run(&PLAN).expect_exit(0);
 }

@@ -65,78 +65,66 @@ fn run_guide(workspace: &Workspace, hosts: &[&str], files_of: [&str; 3], setting
     assert_eq!(files(hosts), before);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn five_members_from_a_package() {
+    lab::lab(&["up", "5"]);
+    let hosts = ["h1", "h2", "h3", "h4", "h5"];
+    lab::lab(&[&["reset"], &hosts[..]].concat());
+    let given = "hosts = { for n in range(1, 6) : \"icc-etcd-${n}\" => data.host.lab[\"1${n}\"] }";
+    let changes = [("host_user = \"root\"", given), ("10.0.0.", "10.77.0.")];
+    let workspace = example("systemd-packages", hosts.len(), &changes);
+    let files_of =
+        ["ca", "kubernetes", "kubernetes-key"].map(|name| format!("/etc/etcd/{name}.pem"));
+    let setting = ("\"etcd-cluster-0\" }", "\"etcd-cluster-0\", snapshot-count = 20000 }");
+    run_guide(&workspace, &hosts, files_of.each_ref().map(String::as_str), setting);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn five_members_from_a_package() {
-        lab::lab(&["up", "5"]);
-        let hosts = ["h1", "h2", "h3", "h4", "h5"];
-        lab::lab(&[&["reset"], &hosts[..]].concat());
-        let given =
-            "hosts = { for n in range(1, 6) : \"icc-etcd-${n}\" => data.host.lab[\"1${n}\"] }";
-        let changes = [("host_user = \"root\"", given), ("10.0.0.", "10.77.0.")];
-        let workspace = example("systemd-packages", hosts.len(), &changes);
-        let files_of =
-            ["ca", "kubernetes", "kubernetes-key"].map(|name| format!("/etc/etcd/{name}.pem"));
-        let setting = ("\"etcd-cluster-0\" }", "\"etcd-cluster-0\", snapshot-count = 20000 }");
-        run_guide(&workspace, &hosts, files_of.each_ref().map(String::as_str), setting);
+#[test]
+#[ignore = "needs the lab"]
+fn hosts_are_prepared_with_containerd() {
+    let hosts = ["h1", "h2", "h3"];
+    lab::reset();
+    for host in hosts {
+        lab::lab(&["unprepare", host, "packages"]);
     }
+    let changes = [
+        ("10.107.88.15", "10.77.0.11"),
+        ("10.107.88.16", "10.77.0.12"),
+        ("10.107.88.17", "10.77.0.13"),
+        ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
+        // A lab host cannot set negative OOM scores.
+        ("sandbox_image =", "restrict_oom_score_adj = true\n        sandbox_image ="),
+    ];
+    let workspace = example("prepare-hosts", 0, &changes);
+    workspace.run(&["apply", "-auto-approve", "-target=module.prepared"]).expect_exit(0);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn hosts_are_prepared_with_containerd() {
-        let hosts = ["h1", "h2", "h3"];
-        lab::reset();
-        for host in hosts {
-            lab::lab(&["unprepare", host, "packages"]);
-        }
-        let changes = [
-            ("10.107.88.15", "10.77.0.11"),
-            ("10.107.88.16", "10.77.0.12"),
-            ("10.107.88.17", "10.77.0.13"),
-            ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
-            // A lab host cannot set negative OOM scores.
-            ("sandbox_image =", "restrict_oom_score_adj = true\n        sandbox_image ="),
-        ];
-        let workspace = example("prepare-hosts", 0, &changes);
-        workspace.run(&["apply", "-auto-approve", "-target=module.prepared"]).expect_exit(0);
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
+    lab::power_cycle(&hosts);
+    until("the members are back", || workspace.run(&["status"]).code == Some(0));
+    lab::on("h1", "grep kubepods.slice /proc/$(pidof etcd)/cgroup");
+    workspace.run(&PLAN).expect_exit(0);
+}
 
-        lab::power_cycle(&hosts);
-        until("the members are back", || workspace.run(&["status"]).code == Some(0));
-        lab::on("h1", "grep kubepods.slice /proc/$(pidof etcd)/cgroup");
-        workspace.run(&PLAN).expect_exit(0);
-    }
-
-    /// Omits the firewall, which `firewall.rs` tests.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn three_members_from_a_release() {
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        let mirror = format!("  etcd_mirror = {:?}\n  etcd_version ", lab::mirror());
-        let given =
-            "hosts = { for n in range(1, 4) : \"etcd-node${n}\" => data.host.lab[\"1${n}\"] }";
-        let changes = [
-            ("  etcd_version ", &*mirror),
-            ("  clients      = values(local.api_servers)\n", ""),
-            ("host_user = \"root\"", given),
-            ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
-            ("192.168.1.10", "10.77.0.14"),
-            ("192.168.1.", "10.77.0.1"),
-        ];
-        let workspace = example("systemd-release", 3, &changes);
-        let files_of =
-            ["ca.crt", "server.crt", "server.key"].map(|name| format!("/etc/etcd/{name}"));
-        let setting = ("\"etcd-cluster\" }", "\"etcd-cluster\", snapshot-count = 20000 }");
-        run_guide(
-            &workspace,
-            &["h1", "h2", "h3"],
-            files_of.each_ref().map(String::as_str),
-            setting,
-        );
-        lab::on("h4", "test ! -e /etc/kubernetes/pki/etcd/ca.crt");
-    }
+/// Omits the firewall, which `firewall.rs` tests.
+#[test]
+#[ignore = "needs the lab"]
+fn three_members_from_a_release() {
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    let mirror = format!("  etcd_mirror = {:?}\n  etcd_version ", lab::mirror());
+    let given = "hosts = { for n in range(1, 4) : \"etcd-node${n}\" => data.host.lab[\"1${n}\"] }";
+    let changes = [
+        ("  etcd_version ", &*mirror),
+        ("  clients      = values(local.api_servers)\n", ""),
+        ("host_user = \"root\"", given),
+        ("  user    = \"root\"", "  user    = \"root\"\n  SSH"),
+        ("192.168.1.10", "10.77.0.14"),
+        ("192.168.1.", "10.77.0.1"),
+    ];
+    let workspace = example("systemd-release", 3, &changes);
+    let files_of = ["ca.crt", "server.crt", "server.key"].map(|name| format!("/etc/etcd/{name}"));
+    let setting = ("\"etcd-cluster\" }", "\"etcd-cluster\", snapshot-count = 20000 }");
+    run_guide(&workspace, &["h1", "h2", "h3"], files_of.each_ref().map(String::as_str), setting);
+    lab::on("h4", "test ! -e /etc/kubernetes/pki/etcd/ca.crt");
 }

@@ -66,35 +66,30 @@ fn error_transcript(workspace: &Workspace, args: &[&str], run: &Run) -> String {
     transcript(workspace, args, &quiet)
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn apply_reports_host_failures_and_resumes() {
+    lab::reset();
+    let workspace = Workspace::new();
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn apply_reports_host_failures_and_resumes() {
-        lab::reset();
-        let workspace = Workspace::new();
+    lab(&["fulldisk", "h2", "/etc/etcd"]);
+    let full = workspace.run(&APPLY).expect_exit(3);
+    blames(&full, "infra1");
+    check("full-disk.txt", &error_transcript(&workspace, &APPLY, &full));
+    workspace.assert_state_tracks(&full);
+    lab(&["fulldisk", "h2", "/etc/etcd", "off"]);
 
-        lab(&["fulldisk", "h2", "/etc/etcd"]);
-        let full = workspace.run(&APPLY).expect_exit(3);
-        blames(&full, "infra1");
-        check("full-disk.txt", &error_transcript(&workspace, &APPLY, &full));
-        workspace.assert_state_tracks(&full);
-        lab(&["fulldisk", "h2", "/etc/etcd", "off"]);
+    lab(&["reset", "h3"]);
+    let step = Some("  infra2: write /etc/default/etcd");
+    let cut =
+        workspace.run_until(&APPLY, step, |_| drop(lab(&["link", "h3", "down"]))).expect_exit(3);
+    blames(&cut, "infra2");
+    println!("{}", cut.errors());
+    workspace.assert_state_tracks(&cut);
+    lab(&["link", "h3", "up"]);
+    lab(&["ready", "h3"]);
 
-        lab(&["reset", "h3"]);
-        let step = Some("  infra2: write /etc/default/etcd");
-        let cut = workspace
-            .run_until(&APPLY, step, |_| drop(lab(&["link", "h3", "down"])))
-            .expect_exit(3);
-        blames(&cut, "infra2");
-        println!("{}", cut.errors());
-        workspace.assert_state_tracks(&cut);
-        lab(&["link", "h3", "up"]);
-        lab(&["ready", "h3"]);
-
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-        Client::new().assert_healthy();
-    }
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+    Client::new().assert_healthy();
 }

@@ -207,101 +207,96 @@ fn longest_outage(addresses: &[&str], change: impl FnOnce()) -> Duration {
     })
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
+    let workspace = guide();
+    let before = files(&ALL);
+    workspace.run_until(&APPLY, Some("kubeadm_join.control_plane[\"cp1\"]: Creating"), |pid| {
+        until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
+        signal("-KILL", pid);
+    });
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
-        let workspace = guide();
-        let before = files(&ALL);
-        workspace.run_until(&APPLY, Some("kubeadm_join.control_plane[\"cp1\"]: Creating"), |pid| {
-            until("h5 joins", || lab::succeeds_on("h5", "pgrep -f 'kubeadm join'"));
-            signal("-KILL", pid);
-        });
+    wait_for_nodes();
+    NODES[..2].iter().for_each(|host| wait_for_api_server(host));
+    let keys = Client::new().keys("/registry/").len();
+    assert!(keys > 100, "{keys} keys of Kubernetes are in our etcd");
+
+    judge::deploy("h4");
+    judge::keeps_serving(|| check_api_serves_while_members_restart(&workspace));
+    check_api_serves_with_a_member_down();
+    // The endpoint is the API server of h4, which both of these restart.
+    judge::service_keeps_serving(|| rotate_ca(&workspace));
+    judge::service_keeps_serving(|| check_restore(&workspace));
+
+    workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
+    assert_eq!(files(&ALL), before);
+}
+
+/// After `kubeadm upgrade`, a member joins on a host with a newer kubelet. The apply is killed
+/// while it restarts an API server.
+#[test]
+#[ignore = "needs the lab"]
+fn member_change_after_kubeadm_upgrade_keeps_the_version() {
+    lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
+    ["h1", "h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubelet", host, "1.33.4"])));
+    ["h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubernetes", host, "1.33.4"])));
+    let workspace = Workspace::empty();
+    fs::write(workspace.work().join("main.hcl"), TWO_CONTROL_PLANES).unwrap();
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&PLAN).expect_exit(0);
+
+    wait_for_api_server("h3");
+    judge::deploy("h3");
+    upgrade("h3", "apply v1.34.3 --yes");
+    upgrade("h4", "node");
+    ["h3", "h4"].into_iter().for_each(wait_for_api_server);
+    let manifests = || ["h3", "h4"].map(|host| read(host, API_SERVER));
+    let upgraded = manifests();
+    let captured = workspace.run(&APPLY).expect_exit(0).out;
+    assert!(captured.contains("Capture the Kubernetes version in the state"), "{captured}");
+    assert_eq!(manifests(), upgraded);
+    workspace.run(&PLAN).expect_exit(0);
+
+    let mirror = lab::kubernetes_mirror("1.33.4");
+    let outdated = format!("kubernetes_version = \"1.33.4\"\nkubernetes_mirror = {mirror:?}\n");
+    workspace.edit("  nodes ", &format!("{outdated}  nodes "));
+    let refused = workspace.run(&PLAN).expect_exit(1).err;
+    assert!(refused.contains("kubernetes_version = \"1.34.3\""), "{refused}");
+    workspace.edit(&outdated, "");
+
+    let manual = "    - --audit-log-maxage=7";
+    let edit = format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
+    lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
+    until("h4 runs with the flag", || {
+        lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
+    });
+    ["h3", "h4"].into_iter().for_each(wait_for_api_server);
+    let planned = workspace.run(&PLAN).expect_exit(2).out;
+    assert!(planned.contains("Drift in kube-apiserver on h4"), "{planned}");
+
+    workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
+    let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {
+        let restarting = Some("h3: wait until the new API server is ready");
+        workspace.run_until(&APPLY, restarting, |pid| signal("-KILL", pid));
         workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
+    });
+    println!("no API server was ready for {outage:?}");
+    assert!(outage < Duration::from_secs(5));
+    workspace.run(&PLAN).expect_exit(0);
 
-        wait_for_nodes();
-        NODES[..2].iter().for_each(|host| wait_for_api_server(host));
-        let keys = Client::new().keys("/registry/").len();
-        assert!(keys > 100, "{keys} keys of Kubernetes are in our etcd");
-
-        judge::deploy("h4");
-        judge::keeps_serving(|| check_api_serves_while_members_restart(&workspace));
-        check_api_serves_with_a_member_down();
-        // The endpoint is the API server of h4, which both of these restart.
-        judge::service_keeps_serving(|| rotate_ca(&workspace));
-        judge::service_keeps_serving(|| check_restore(&workspace));
-
-        workspace.run(&["destroy", "-auto-approve"]).expect_exit(0);
-        assert_eq!(files(&ALL), before);
+    let servers = "--etcd-servers=https://10.77.0.11:2379,https://10.77.0.12:2379\n";
+    for host in ["h3", "h4"] {
+        let manifest = read(host, API_SERVER);
+        assert!(manifest.contains(servers) && manifest.contains(":v1.34.3\n"), "{manifest}");
+        assert!(!manifest.contains(manual), "{manifest}");
     }
-
-    /// After `kubeadm upgrade`, a member joins on a host with a newer kubelet. The apply is killed
-    /// while it restarts an API server.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn member_change_after_kubeadm_upgrade_keeps_the_version() {
-        lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
-        ["h1", "h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubelet", host, "1.33.4"])));
-        ["h3", "h4"].iter().for_each(|host| drop(lab::lab(&["kubernetes", host, "1.33.4"])));
-        let workspace = Workspace::empty();
-        fs::write(workspace.work().join("main.hcl"), TWO_CONTROL_PLANES).unwrap();
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&PLAN).expect_exit(0);
-
-        wait_for_api_server("h3");
-        judge::deploy("h3");
-        upgrade("h3", "apply v1.34.3 --yes");
-        upgrade("h4", "node");
-        ["h3", "h4"].into_iter().for_each(wait_for_api_server);
-        let manifests = || ["h3", "h4"].map(|host| read(host, API_SERVER));
-        let upgraded = manifests();
-        let captured = workspace.run(&APPLY).expect_exit(0).out;
-        assert!(captured.contains("Capture the Kubernetes version in the state"), "{captured}");
-        assert_eq!(manifests(), upgraded);
-        workspace.run(&PLAN).expect_exit(0);
-
-        let mirror = lab::kubernetes_mirror("1.33.4");
-        let outdated = format!("kubernetes_version = \"1.33.4\"\nkubernetes_mirror = {mirror:?}\n");
-        workspace.edit("  nodes ", &format!("{outdated}  nodes "));
-        let refused = workspace.run(&PLAN).expect_exit(1).err;
-        assert!(refused.contains("kubernetes_version = \"1.34.3\""), "{refused}");
-        workspace.edit(&outdated, "");
-
-        let manual = "    - --audit-log-maxage=7";
-        let edit =
-            format!("sed '/- kube-apiserver$/a\\{manual}' {API_SERVER} >/etc/kubernetes/edited");
-        lab::on("h4", &format!("{edit} && mv /etc/kubernetes/edited {API_SERVER}"));
-        until("h4 runs with the flag", || {
-            lab::succeeds_on("h4", "grep -qs 'maxage=[7]' /proc/*/cmdline")
-        });
-        ["h3", "h4"].into_iter().for_each(wait_for_api_server);
-        let planned = workspace.run(&PLAN).expect_exit(2).out;
-        assert!(planned.contains("Drift in kube-apiserver on h4"), "{planned}");
-
-        workspace.edit("h1 = \"10.77.0.11\"", "h1 = \"10.77.0.11\", h2 = \"10.77.0.12\"");
-        let outage = longest_outage(&["10.77.0.13", "10.77.0.14"], || {
-            let restarting = Some("h3: wait until the new API server is ready");
-            workspace.run_until(&APPLY, restarting, |pid| signal("-KILL", pid));
-            workspace.run(&APPLY).expect_exit(0);
-        });
-        println!("no API server was ready for {outage:?}");
-        assert!(outage < Duration::from_secs(5));
-        workspace.run(&PLAN).expect_exit(0);
-
-        let servers = "--etcd-servers=https://10.77.0.11:2379,https://10.77.0.12:2379\n";
-        for host in ["h3", "h4"] {
-            let manifest = read(host, API_SERVER);
-            assert!(manifest.contains(servers) && manifest.contains(":v1.34.3\n"), "{manifest}");
-            assert!(!manifest.contains(manual), "{manifest}");
-        }
-        let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
-        assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");
-        assert!(read("h2", "/etc/kubernetes/manifests/etcd.yaml").contains("etcd:3.5.21-0"));
-        judge::assert_new_pod_works();
-        // The next test reuses this lab and resets only the hosts that it needs.
-        lab::lab(&["reset", "h3", "h4"]);
-    }
+    let config = kubectl("h4", "-n kube-system get configmap kubeadm-config -o yaml");
+    assert!(config.contains("v1.34.3") && config.contains("10.77.0.12:2379"), "{config}");
+    assert!(read("h2", "/etc/kubernetes/manifests/etcd.yaml").contains("etcd:3.5.21-0"));
+    judge::assert_new_pod_works();
+    // The next test reuses this lab and resets only the hosts that it needs.
+    lab::lab(&["reset", "h3", "h4"]);
 }

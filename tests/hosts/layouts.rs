@@ -168,82 +168,76 @@ fn check_condition_after_starting_the_learner(workspace: &Workspace) {
     assert!(last_lines.contains("3 of 3 voting members healthy"), "{printed}");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
+    let cluster = LayoutCluster::install("dns");
+    cluster.enable_authentication();
+    cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
+    cluster.under_load(&ADDRESSES[..2], || cluster.replace(&format!("{{ {} }}", long_form(4))));
+    cluster.under_load(&ADDRESSES, || {
+        cluster.upgrade();
+        cluster.save();
+    });
+    cluster.restore();
+    cluster.reboot();
+    cluster.workspace.run(&["status"]).expect_exit(0);
+    cluster.workspace.run(&PLAN).expect_exit(0);
+    assert!(cluster.etcdctl("auth status").contains("Status: true"));
+    assert_eq!(cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(), 3);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn adopted_cluster_is_replaced_upgraded_restored_and_rebooted() {
-        let cluster = LayoutCluster::install("dns");
-        cluster.enable_authentication();
-        cluster.under_load(&["10.77.0.11", "10.77.0.12", "10.77.0.13"], || cluster.adopt());
-        cluster.under_load(&ADDRESSES[..2], || cluster.replace(&format!("{{ {} }}", long_form(4))));
-        cluster.under_load(&ADDRESSES, || {
-            cluster.upgrade();
-            cluster.save();
-        });
-        cluster.restore();
-        cluster.reboot();
-        cluster.workspace.run(&["status"]).expect_exit(0);
-        cluster.workspace.run(&PLAN).expect_exit(0);
-        assert!(cluster.etcdctl("auth status").contains("Status: true"));
-        assert_eq!(cluster.etcdctl("member list").matches(".peer.test:2380, https://h").count(), 3);
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn permanent_learner_is_created_adopted_restored_and_promoted() {
-        for (row, is_systemd) in
-            [("learner under systemd", true), ("learner in a static pod", false)]
-        {
-            if !lab::is_wanted(row, true) {
-                continue;
-            }
-            reset();
-            let workspace =
-                if is_systemd { Workspace::services("3.5.36") } else { Workspace::static_pods() };
-            let [one, two, three, four] = [1, 2, 3, 4].map(long_form);
-            let members = format!(
-                "infra0 = {{ {one} }}, infra1 = {{ {two} }}, infra2 = {{ {three} }}, infra3 = {{ {four}, learner = true }}"
-            );
-            workspace.edit(
-                r#"infra0 = "10.77.0.11", infra1 = "10.77.0.12", infra2 = "10.77.0.13""#,
-                &members,
-            );
-            workspace.edit("= each.value", "= each.value.address");
-            if is_systemd {
-                HOSTS.iter().for_each(|host| {
-                    drop(lab::on(host, "apt-get update && apt-get install -y nftables"))
-                });
-                workspace.with_inputs("client_port = 4001\npeer_port = 7001\nclients = []");
-            }
-            check_route_warnings(&workspace);
-            workspace.run(&APPLY).expect_exit(0);
-            if !is_systemd {
-                cluster::assert_manifests_match_kubeadm();
-            }
-            if is_systemd {
-                check_condition_after_starting_the_learner(&workspace);
-            }
-            for command in [
-                "restart -auto-approve infra3",
-                "defrag -auto-approve -threshold=0",
-                "snapshot save etcd.db",
-            ] {
-                workspace.run(&Vec::from_iter(command.split(' '))).expect_exit(0);
-            }
-            workspace.run(&RESTORE).expect_exit(0);
-            workspace.run(&PLAN).expect_exit(0);
-            assert_role(&workspace, true);
-
-            let adopter = Workspace::empty();
-            adopter.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
-            adopter.run(&APPLY).expect_exit(0);
-            assert_role(&adopter, true);
-
-            workspace.edit(", learner = true", "");
-            workspace.run(&APPLY).expect_exit(0);
-            assert_role(&workspace, false);
+#[test]
+#[ignore = "needs the lab"]
+fn permanent_learner_is_created_adopted_restored_and_promoted() {
+    for (row, is_systemd) in [("learner under systemd", true), ("learner in a static pod", false)] {
+        if !lab::is_wanted(row, true) {
+            continue;
         }
+        reset();
+        let workspace =
+            if is_systemd { Workspace::services("3.5.36") } else { Workspace::static_pods() };
+        let [one, two, three, four] = [1, 2, 3, 4].map(long_form);
+        let members = format!(
+            "infra0 = {{ {one} }}, infra1 = {{ {two} }}, infra2 = {{ {three} }}, infra3 = {{ {four}, learner = true }}"
+        );
+        workspace.edit(
+            r#"infra0 = "10.77.0.11", infra1 = "10.77.0.12", infra2 = "10.77.0.13""#,
+            &members,
+        );
+        workspace.edit("= each.value", "= each.value.address");
+        if is_systemd {
+            HOSTS.iter().for_each(|host| {
+                drop(lab::on(host, "apt-get update && apt-get install -y nftables"))
+            });
+            workspace.with_inputs("client_port = 4001\npeer_port = 7001\nclients = []");
+        }
+        check_route_warnings(&workspace);
+        workspace.run(&APPLY).expect_exit(0);
+        if !is_systemd {
+            cluster::assert_manifests_match_kubeadm();
+        }
+        if is_systemd {
+            check_condition_after_starting_the_learner(&workspace);
+        }
+        for command in [
+            "restart -auto-approve infra3",
+            "defrag -auto-approve -threshold=0",
+            "snapshot save etcd.db",
+        ] {
+            workspace.run(&Vec::from_iter(command.split(' '))).expect_exit(0);
+        }
+        workspace.run(&RESTORE).expect_exit(0);
+        workspace.run(&PLAN).expect_exit(0);
+        assert_role(&workspace, true);
+
+        let adopter = Workspace::empty();
+        adopter.run(&["adopt", "root@10.77.0.11"]).expect_exit(0);
+        adopter.run(&APPLY).expect_exit(0);
+        assert_role(&adopter, true);
+
+        workspace.edit(", learner = true", "");
+        workspace.run(&APPLY).expect_exit(0);
+        assert_role(&workspace, false);
     }
 }

@@ -68,52 +68,48 @@ fn no_port_serves_data_without_a_certificate_unless_overridden() {
     check_override(&create(Workspace::single_service("")), &input);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn listener_in_a_variable_of_a_static_pod_is_judged() {
+    let input = format!("extra_envs = {{ ETCD_LISTEN_CLIENT_HTTP_URLS = {GATEWAY:?} }}");
+    check_override(&create(Workspace::static_pods().single_member()), &input);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn listener_in_a_variable_of_a_static_pod_is_judged() {
-        let input = format!("extra_envs = {{ ETCD_LISTEN_CLIENT_HTTP_URLS = {GATEWAY:?} }}");
-        check_override(&create(Workspace::static_pods().single_member()), &input);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn listener_that_was_opened_by_hand_is_reported() {
+    let workspace = create(Workspace::single_service(""));
+    let edit = |script: &str| restart_after(&format!("sed -i '{script}' /etc/default/etcd"));
+    let client_url = "https://10.77.0.11:2379";
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn listener_that_was_opened_by_hand_is_reported() {
-        let workspace = create(Workspace::single_service(""));
-        let edit = |script: &str| restart_after(&format!("sed -i '{script}' /etc/default/etcd"));
-        let client_url = "https://10.77.0.11:2379";
+    // The CA file alone makes etcd require a certificate.
+    edit("/CLIENT_CERT_AUTH/d");
+    assert!(!leaks(client_url));
+    assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
 
-        // The CA file alone makes etcd require a certificate.
-        edit("/CLIENT_CERT_AUTH/d");
-        assert!(!leaks(client_url));
-        assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
+    let loopback = "http://127.0.0.1:2379";
+    edit(&format!(r#"s|^ETCD_LISTEN_CLIENT_URLS="[^"]*|&,{loopback}|"#));
+    lab::on("h1", "setpriv --reuid=nobody etcdctl get /secret | grep -q marker");
+    assert_adopt_reports(loopback);
+    // The process keeps the listener after the file has lost it.
+    lab::on("h1", &format!("sed -i 's|,{loopback}||' /etc/default/etcd"));
+    assert_reported(&workspace, loopback);
 
-        let loopback = "http://127.0.0.1:2379";
-        edit(&format!(r#"s|^ETCD_LISTEN_CLIENT_URLS="[^"]*|&,{loopback}|"#));
-        lab::on("h1", "setpriv --reuid=nobody etcdctl get /secret | grep -q marker");
-        assert_adopt_reports(loopback);
-        // The process keeps the listener after the file has lost it.
-        lab::on("h1", &format!("sed -i 's|,{loopback}||' /etc/default/etcd"));
-        assert_reported(&workspace, loopback);
+    edit("/^ETCD_TRUSTED_CA_FILE/d");
+    assert!(leaks(client_url));
+    assert_prints(&workspace.run(&["status"]), &format!("{client_url} without a trusted CA"));
+    workspace.run(&APPLY).expect_exit(0);
+    assert!(!leaks(client_url));
+    assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
+}
 
-        edit("/^ETCD_TRUSTED_CA_FILE/d");
-        assert!(leaks(client_url));
-        assert_prints(&workspace.run(&["status"]), &format!("{client_url} without a trusted CA"));
-        workspace.run(&APPLY).expect_exit(0);
-        assert!(!leaks(client_url));
-        assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn listener_in_a_yaml_file_is_reported() {
-        let workspace = create(Workspace::single_service("settings_file = \"/etc/etcd/etcd.yml\""));
-        assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
-        restart_after(&format!("echo 'listen-client-http-urls: {GATEWAY}' >>/etc/etcd/etcd.yml"));
-        assert!(leaks(GATEWAY));
-        assert_reported(&workspace, GATEWAY);
-        assert_adopt_reports(GATEWAY);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn listener_in_a_yaml_file_is_reported() {
+    let workspace = create(Workspace::single_service("settings_file = \"/etc/etcd/etcd.yml\""));
+    assert!(!workspace.run(&["status"]).expect_exit(0).err.contains(WARNING));
+    restart_after(&format!("echo 'listen-client-http-urls: {GATEWAY}' >>/etc/etcd/etcd.yml"));
+    assert!(leaks(GATEWAY));
+    assert_reported(&workspace, GATEWAY);
+    assert_adopt_reports(GATEWAY);
 }

@@ -4,7 +4,7 @@
 use crate::cluster::{self, Client};
 use crate::lab;
 use crate::traffic::Traffic;
-use crate::workspace::Workspace;
+use crate::workspace::{WITH_ETCD_3_4, Workspace};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const PLAN: [&str; 2] = ["plan", "-detailed-exitcode"];
@@ -105,42 +105,37 @@ fn check_membership_changes(workspace: Workspace) {
     scenario.workspace.run(&PLAN).expect_exit(0);
 }
 
-mod slow {
-    use super::*;
-    use crate::workspace::WITH_ETCD_3_4;
+/// These run etcd 3.4, the oldest supported version.
+#[test]
+#[ignore = "needs the lab"]
+fn static_pods_come_and_go() {
+    let workspace = Workspace::static_pods();
+    workspace.edit("1.34.3", WITH_ETCD_3_4);
+    check_membership_changes(workspace);
+}
 
-    /// These run etcd 3.4, the oldest supported version.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn static_pods_come_and_go() {
-        let workspace = Workspace::static_pods();
-        workspace.edit("1.34.3", WITH_ETCD_3_4);
-        check_membership_changes(workspace);
-    }
-
-    /// Repeatedly swaps a member, killing Quorate five journal writes later each time, until it
-    /// finishes first. `QUORATE_LAB_STEP=1` kills it at every write.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn killed_while_members_change() {
-        let mut scenario = Scenario::begin(Workspace::new());
-        let [first, second, third, other] =
-            [("infra0", 1), ("infra1", 2), ("infra2", 3), ("infra3", 4)];
-        scenario.apply_members(&[first, second, third]);
-        let client = Client::new();
-        let traffic = Traffic::begin(&client, &[&address(1), &address(2)]);
-        let step = std::env::var("QUORATE_LAB_STEP").map_or(5, |step| step.parse().unwrap());
-        for (boundary, last) in (step..).step_by(step).zip([other, third].into_iter().cycle()) {
-            scenario.declare(&[first, second, last]);
-            let run = scenario.workspace.kill_when(&APPLY, |seen, _| seen >= boundary);
-            println!("killed {}, at change {boundary} of the journal", run.killed);
-            scenario.workspace.run(&APPLY).expect_exit(0);
-            scenario.assert_healthy();
-            scenario.workspace.run(&PLAN).expect_exit(0);
-            if !run.killed {
-                break;
-            }
+/// Repeatedly swaps a member, killing Quorate five journal writes later each time, until it
+/// finishes first. `QUORATE_LAB_STEP=1` kills it at every write.
+#[test]
+#[ignore = "needs the lab"]
+fn killed_while_members_change() {
+    let mut scenario = Scenario::begin(Workspace::new());
+    let [first, second, third, other] =
+        [("infra0", 1), ("infra1", 2), ("infra2", 3), ("infra3", 4)];
+    scenario.apply_members(&[first, second, third]);
+    let client = Client::new();
+    let traffic = Traffic::begin(&client, &[&address(1), &address(2)]);
+    let step = std::env::var("QUORATE_LAB_STEP").map_or(5, |step| step.parse().unwrap());
+    for (boundary, last) in (step..).step_by(step).zip([other, third].into_iter().cycle()) {
+        scenario.declare(&[first, second, last]);
+        let run = scenario.workspace.kill_when(&APPLY, |seen, _| seen >= boundary);
+        println!("killed {}, at change {boundary} of the journal", run.killed);
+        scenario.workspace.run(&APPLY).expect_exit(0);
+        scenario.assert_healthy();
+        scenario.workspace.run(&PLAN).expect_exit(0);
+        if !run.killed {
+            break;
         }
-        traffic.end(&client).assert_no_disruption();
     }
+    traffic.end(&client).assert_no_disruption();
 }

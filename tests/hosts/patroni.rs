@@ -104,82 +104,78 @@ fn leader_key(workspace: &Workspace) -> Value {
     serde_json::from_str::<Value>(&run.out).unwrap()["kvs"][0].clone()
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
+    let Some(postgres) = postgres_binaries() else { return };
+    lab::reset();
+    let workspace = Workspace::new();
+    workspace.run(&APPLY).expect_exit(0);
+    let dir = issue(&workspace, &[]);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
-        let Some(postgres) = postgres_binaries() else { return };
-        lab::reset();
-        let workspace = Workspace::new();
-        workspace.run(&APPLY).expect_exit(0);
-        let dir = issue(&workspace, &[]);
+    let leader = Node::start(dir.path(), &postgres, 1, "");
+    wait_for(&workspace, "leader", "node1");
+    let _replica = Node::start(dir.path(), &postgres, 2, "");
+    wait_for(&workspace, "members/node2", r#""state":"running""#);
+    let postmaster = || fs::read_to_string(dir.path().join("data1/postmaster.pid")).unwrap();
+    let before = (leader_key(&workspace), postmaster());
 
-        let leader = Node::start(dir.path(), &postgres, 1, "");
-        wait_for(&workspace, "leader", "node1");
-        let _replica = Node::start(dir.path(), &postgres, 2, "");
-        wait_for(&workspace, "members/node2", r#""state":"running""#);
-        let postmaster = || fs::read_to_string(dir.path().join("data1/postmaster.pid")).unwrap();
-        let before = (leader_key(&workspace), postmaster());
+    workspace.edit(VERSION, "3.7.4");
+    workspace.run(&APPLY).expect_exit(0);
+    let status = workspace.run(&["etcdctl", "endpoint", "status"]).expect_exit(0).out;
+    assert_eq!(status.matches(", 3.7.4,").count(), 3, "{status}");
+    // The key outlives its TTL only if Patroni renews the lease on etcd 3.7.
+    std::thread::sleep(TTL + Duration::from_secs(5));
+    // A demotion restarts PostgreSQL.
+    assert_eq!((leader_key(&workspace), postmaster()), before);
 
-        workspace.edit(VERSION, "3.7.4");
-        workspace.run(&APPLY).expect_exit(0);
-        let status = workspace.run(&["etcdctl", "endpoint", "status"]).expect_exit(0).out;
-        assert_eq!(status.matches(", 3.7.4,").count(), 3, "{status}");
-        // The key outlives its TTL only if Patroni renews the lease on etcd 3.7.
-        std::thread::sleep(TTL + Duration::from_secs(5));
-        // A demotion restarts PostgreSQL.
-        assert_eq!((leader_key(&workspace), postmaster()), before);
+    drop(leader);
+    wait_for(&workspace, "leader", "node2");
+}
 
-        drop(leader);
-        wait_for(&workspace, "leader", "node2");
+/// Follows "Connect a client of the JSON gateway" in `docs/authentication.md`.
+#[test]
+#[ignore = "needs the lab"]
+fn patroni_authenticates_with_a_password() {
+    let Some(postgres) = postgres_binaries() else { return };
+    lab::reset();
+    let mut workspace = Workspace::new();
+    workspace.run(&APPLY).expect_exit(0);
+    let etcdctl = |workspace: &Workspace, line: &str| {
+        let words: Vec<&str> = ["etcdctl"].into_iter().chain(line.split(' ')).collect();
+        workspace.run(&words).expect_exit(0);
+    };
+    for line in [
+        "user add root:hunter2",
+        "user grant-role root root",
+        "user add patroni:swordfish",
+        "role add patroni",
+        "role grant-permission patroni --prefix=true readwrite /service/",
+        "user grant-role patroni patroni",
+        "auth enable",
+    ] {
+        etcdctl(&workspace, line);
     }
+    workspace.set_env("QUORATE_ETCD_PASSWORD", "hunter2");
+    let with_common_name = issue(&workspace, &[]);
+    let answer = read_without_password(with_common_name.path());
+    assert!(answer.contains("CommonName of client"), "{answer}");
 
-    /// Follows "Connect a client of the JSON gateway" in `docs/authentication.md`.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn patroni_authenticates_with_a_password() {
-        let Some(postgres) = postgres_binaries() else { return };
-        lab::reset();
-        let mut workspace = Workspace::new();
-        workspace.run(&APPLY).expect_exit(0);
-        let etcdctl = |workspace: &Workspace, line: &str| {
-            let words: Vec<&str> = ["etcdctl"].into_iter().chain(line.split(' ')).collect();
-            workspace.run(&words).expect_exit(0);
-        };
-        for line in [
-            "user add root:hunter2",
-            "user grant-role root root",
-            "user add patroni:swordfish",
-            "role add patroni",
-            "role grant-permission patroni --prefix=true readwrite /service/",
-            "user grant-role patroni patroni",
-            "auth enable",
-        ] {
-            etcdctl(&workspace, line);
-        }
-        workspace.set_env("QUORATE_ETCD_PASSWORD", "hunter2");
-        let with_common_name = issue(&workspace, &[]);
-        let answer = read_without_password(with_common_name.path());
-        assert!(answer.contains("CommonName of client"), "{answer}");
+    let dir = issue(&workspace, &["-no-common-name"]);
+    let credentials = "  username: patroni\n  password: swordfish\n";
+    let leader = Node::start(dir.path(), &postgres, 1, credentials);
+    wait_for(&workspace, "leader", "node1");
+    let _replica = Node::start(dir.path(), &postgres, 2, credentials);
+    wait_for(&workspace, "members/node2", r#""state":"running""#);
+    drop(leader);
+    wait_for(&workspace, "leader", "node2");
+    workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
 
-        let dir = issue(&workspace, &["-no-common-name"]);
-        let credentials = "  username: patroni\n  password: swordfish\n";
-        let leader = Node::start(dir.path(), &postgres, 1, credentials);
-        wait_for(&workspace, "leader", "node1");
-        let _replica = Node::start(dir.path(), &postgres, 2, credentials);
-        wait_for(&workspace, "members/node2", r#""state":"running""#);
-        drop(leader);
-        wait_for(&workspace, "leader", "node2");
-        workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
-
-        // The warning of `cert issue` is true, and its advice is enough.
-        let answer = read_without_password(dir.path());
-        assert!(answer.contains("permission denied"), "{answer}");
-        etcdctl(&workspace, "user add infra0 --no-password");
-        etcdctl(&workspace, "user grant-role infra0 root");
-        let answer = read_without_password(dir.path());
-        assert!(answer.contains("kvs"), "{answer}");
-    }
+    // The warning of `cert issue` is true, and its advice is enough.
+    let answer = read_without_password(dir.path());
+    assert!(answer.contains("permission denied"), "{answer}");
+    etcdctl(&workspace, "user add infra0 --no-password");
+    etcdctl(&workspace, "user grant-role infra0 root");
+    let answer = read_without_password(dir.path());
+    assert!(answer.contains("kvs"), "{answer}");
 }

@@ -77,58 +77,52 @@ fn manage(workspace: &Workspace) {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_with_a_constrained_intermediate_ca_is_adopted() {
+    let (workspace, client) = adopt("intermediate", &[("ca_key", "issuing.key")]);
+    // `Traffic` needs the JSON gateway, which needs a server certificate with `clientAuth`.
+    manage(&workspace);
+    client.assert_one_cluster(&ADDRESSES);
+    let count = |path: &str| read("h4", path).matches("BEGIN CERTIFICATE").count();
+    assert_eq!(["/etc/etcd/ca.crt", SERVER].map(count), [1, 2]);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn cluster_with_a_constrained_intermediate_ca_is_adopted() {
-        let (workspace, client) = adopt("intermediate", &[("ca_key", "issuing.key")]);
-        // `Traffic` needs the JSON gateway, which needs a server certificate with `clientAuth`.
-        manage(&workspace);
-        client.assert_one_cluster(&ADDRESSES);
-        let count = |path: &str| read("h4", path).matches("BEGIN CERTIFICATE").count();
-        assert_eq!(["/etc/etcd/ca.crt", SERVER].map(count), [1, 2]);
+    workspace.run(&["cert", "issue", "app"]).expect_exit(0);
+    let mut etcdctl = lab::operator(lab::etcdctl());
+    etcdctl.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key", "put", "app", "yes"]);
+    etcdctl.arg("--endpoints=https://10.77.0.14:2379").current_dir(workspace.work().join("app"));
+    assert_eq!(combined_output(&etcdctl.output().unwrap()), "OK\n");
 
-        workspace.run(&["cert", "issue", "app"]).expect_exit(0);
-        let mut etcdctl = lab::operator(lab::etcdctl());
-        etcdctl.args(["--cacert=ca.crt", "--cert=tls.crt", "--key=tls.key", "put", "app", "yes"]);
-        etcdctl
-            .arg("--endpoints=https://10.77.0.14:2379")
-            .current_dir(workspace.work().join("app"));
-        assert_eq!(combined_output(&etcdctl.output().unwrap()), "OK\n");
-
-        // The temporary etcd listens on 127.0.0.1, which this CA cannot certify.
-        for host in ["h2", "h3"] {
-            lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
-        }
-        let (lost, etcdutl) = ("-exclude-survivor=etcd2,etcd3", lab::etcdutl_flag());
-        workspace.run(&["restore", "-confirm=module.etcd", lost, &etcdutl]).expect_exit(0);
-        assert!(client.keys("app").contains("app"));
+    // The temporary etcd listens on 127.0.0.1, which this CA cannot certify.
+    for host in ["h2", "h3"] {
+        lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
     }
+    let (lost, etcdutl) = ("-exclude-survivor=etcd2,etcd3", lab::etcdutl_flag());
+    workspace.run(&["restore", "-confirm=module.etcd", lost, &etcdutl]).expect_exit(0);
+    assert!(client.keys("app").contains("app"));
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn cluster_with_a_separate_peer_ca_is_adopted() {
-        let (workspace, client) =
-            adopt("peer-ca", &[("ca_key", "ca.key"), ("peer_ca_key", "peer-ca.key")]);
-        check_adoption_reports_failed_plans();
-        let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-        manage(&workspace);
-        let server = read("h1", SERVER);
-        let mut current = "  peer_ca_certificate_pem".to_owned();
-        for names in [r#""etcd-peer-ca", "next""#, r#""next", "etcd-peer-ca""#, r#""next""#] {
-            let comment = if names.contains(',') { "" } else { "#" };
-            let next = format!(
-                "  peer_certificate_authorities = [{names}]\n{comment}  peer_ca_certificate_pem"
-            );
-            workspace.edit(&current, &next);
-            workspace.run(&APPLY).expect_exit(0);
-            current = next;
-        }
-        traffic.end(&client).assert_no_disruption();
-        workspace.run(&PLAN).expect_exit(0);
-        client.assert_one_cluster(&ADDRESSES);
-        assert_eq!(read("h1", SERVER), server);
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_with_a_separate_peer_ca_is_adopted() {
+    let (workspace, client) =
+        adopt("peer-ca", &[("ca_key", "ca.key"), ("peer_ca_key", "peer-ca.key")]);
+    check_adoption_reports_failed_plans();
+    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
+    manage(&workspace);
+    let server = read("h1", SERVER);
+    let mut current = "  peer_ca_certificate_pem".to_owned();
+    for names in [r#""etcd-peer-ca", "next""#, r#""next", "etcd-peer-ca""#, r#""next""#] {
+        let comment = if names.contains(',') { "" } else { "#" };
+        let next = format!(
+            "  peer_certificate_authorities = [{names}]\n{comment}  peer_ca_certificate_pem"
+        );
+        workspace.edit(&current, &next);
+        workspace.run(&APPLY).expect_exit(0);
+        current = next;
     }
+    traffic.end(&client).assert_no_disruption();
+    workspace.run(&PLAN).expect_exit(0);
+    client.assert_one_cluster(&ADDRESSES);
+    assert_eq!(read("h1", SERVER), server);
 }

@@ -102,40 +102,36 @@ fn snapshot_job_and_restore_are_durable() {
     workspace.run(&PLAN).expect_exit(0);
 }
 
-mod slow {
-    use super::*;
+/// In CI, `kills` resumes a first apply, and each kind of step is tested for durability.
+#[test]
+#[ignore = "needs the lab"]
+fn first_apply_resumes_after_all_hosts_lose_power() {
+    ALL.iter().for_each(|host| drop(lab(&["ondisk", host])));
+    let workspace = Workspace::new();
+    cut_power_at(&workspace, &APPLY, "  wait until all 3 members", &ALL);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.run(&["etcdctl", "put", "key", "value"]).expect_exit(0);
+    cut_power(&ALL);
+    assert_has_key(&workspace);
+    workspace.run(&PLAN).expect_exit(0);
+}
 
-    /// In CI, `kills` resumes a first apply, and each kind of step is tested for durability.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn first_apply_resumes_after_all_hosts_lose_power() {
-        ALL.iter().for_each(|host| drop(lab(&["ondisk", host])));
-        let workspace = Workspace::new();
-        cut_power_at(&workspace, &APPLY, "  wait until all 3 members", &ALL);
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.run(&["etcdctl", "put", "key", "value"]).expect_exit(0);
-        cut_power(&ALL);
+#[test]
+#[ignore = "needs the lab"]
+fn restore_resumes_after_a_power_cut_at_each_kind_of_step() {
+    let workspace = with_snapshot();
+    workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
+    let restore = [RESTORE[0], RESTORE[1], "etcd.db"];
+    let output = workspace.run(&restore).expect_exit(0).out;
+    let steps = regex::Regex::new("(?m)^  infra0: [a-z -]+").unwrap();
+    let steps: std::collections::BTreeSet<_> =
+        steps.find_iter(&output).map(|step| step.as_str()).collect();
+    assert!(steps.len() > 10, "{output}");
+    for step in steps {
+        println!("{step}");
+        workspace.run(&["etcdctl", "del", "key"]).expect_exit(0);
+        cut_power_at(&workspace, &restore, step, &["h1"]);
+        workspace.run(&restore).expect_exit(0);
         assert_has_key(&workspace);
-        workspace.run(&PLAN).expect_exit(0);
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn restore_resumes_after_a_power_cut_at_each_kind_of_step() {
-        let workspace = with_snapshot();
-        workspace.run(&["snapshot", "save", "etcd.db"]).expect_exit(0);
-        let restore = [RESTORE[0], RESTORE[1], "etcd.db"];
-        let output = workspace.run(&restore).expect_exit(0).out;
-        let steps = regex::Regex::new("(?m)^  infra0: [a-z -]+").unwrap();
-        let steps: std::collections::BTreeSet<_> =
-            steps.find_iter(&output).map(|step| step.as_str()).collect();
-        assert!(steps.len() > 10, "{output}");
-        for step in steps {
-            println!("{step}");
-            workspace.run(&["etcdctl", "del", "key"]).expect_exit(0);
-            cut_power_at(&workspace, &restore, step, &["h1"]);
-            workspace.run(&restore).expect_exit(0);
-            assert_has_key(&workspace);
-        }
     }
 }

@@ -67,16 +67,12 @@ fn check_smoke_test(archive: &Path) {
     assert_installed(RUNNER, "/usr/local");
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn packages_install_and_the_archive_passes_the_smoke_test() {
-        lab::lab(&["reset", "h1", "h2", "h3", WORKSTATION]);
-        let dir = tempfile::tempdir().unwrap();
-        let release = release(dir.path());
-        check_debian_package(&release(".deb"));
-        check_smoke_test(&release(".tar.gz"));
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn packages_install_and_the_archive_passes_the_smoke_test() {
+    lab::lab(&["reset", "h1", "h2", "h3", WORKSTATION]);
+    let dir = tempfile::tempdir().unwrap();
+    let release = release(dir.path());
+    check_debian_package(&release(".deb"));
+    check_smoke_test(&release(".tar.gz"));
 }

@@ -374,49 +374,45 @@ fn check_restore_chooses_another_host(workspace: &Workspace, failures: &mut Fail
     }
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn static_pods_that_could_not_start_again_are_not_stopped() {
+    lab::reset();
+    let workspace = Workspace::static_pods();
+    let created = workspace.run(&APPLY).expect_exit(0);
+    assert!(!created.out.contains("test pod"), "{}", created.out);
+    let failures = &mut Failures::default();
+    failures.expect("healthy", &workspace.run(&["status", "-detailed-exitcode"]), true, &[]);
+    walk_through(&workspace, "h2", OF_STATIC_PODS, failures);
+    check_leftover_is_removed(&workspace, failures);
+    check_removal_and_join_through_a_mirror(&workspace, failures);
+    check_kubelet_changes_are_rollouts(&workspace, failures);
+    check_restore_chooses_another_host(&workspace, failures);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn static_pods_that_could_not_start_again_are_not_stopped() {
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        let created = workspace.run(&APPLY).expect_exit(0);
-        assert!(!created.out.contains("test pod"), "{}", created.out);
-        let failures = &mut Failures::default();
-        failures.expect("healthy", &workspace.run(&["status", "-detailed-exitcode"]), true, &[]);
-        walk_through(&workspace, "h2", OF_STATIC_PODS, failures);
-        check_leftover_is_removed(&workspace, failures);
-        check_removal_and_join_through_a_mirror(&workspace, failures);
-        check_kubelet_changes_are_rollouts(&workspace, failures);
-        check_restore_chooses_another_host(&workspace, failures);
+    lab::on("h2", "systemctl stop kubelet");
+    lab::on("h3", "systemctl stop containerd");
+    failures.expect("destroy", &workspace.run(&["destroy", "-auto-approve"]), true, &[]);
+    std::mem::take(failures).assert_none();
+    assert!(HOSTS.iter().all(|(host, ..)| !cluster::runs(host)));
+}
 
-        lab::on("h2", "systemctl stop kubelet");
-        lab::on("h3", "systemctl stop containerd");
-        failures.expect("destroy", &workspace.run(&["destroy", "-auto-approve"]), true, &[]);
-        std::mem::take(failures).assert_none();
-        assert!(HOSTS.iter().all(|(host, ..)| !cluster::runs(host)));
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn services_that_could_not_start_again_are_not_stopped() {
+    lab::reset();
+    let workspace = Workspace::new().single_member();
+    workspace.run(&APPLY).expect_exit(0);
+    let mut failures = Failures::default();
+    walk_through(&workspace, "h1", OF_SERVICES, &mut failures);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn services_that_could_not_start_again_are_not_stopped() {
-        lab::reset();
-        let workspace = Workspace::new().single_member();
-        workspace.run(&APPLY).expect_exit(0);
-        let mut failures = Failures::default();
-        walk_through(&workspace, "h1", OF_SERVICES, &mut failures);
-
-        // The command of `-before` can break a host after the plan has checked it.
-        let before = pid("h1");
-        let reboot = workspace.run(&["reboot", "-auto-approve", "-before=chmod 0750 /opt"]);
-        failures.expect("-before", &reboot, false, &[REFUSED]);
-        assert_eq!(pid("h1"), before);
-        lab::on("h1", "chmod 0755 /opt; cd /etc/systemd/system; rm etcd.service");
-        lab::on("h1", "systemctl mask etcd");
-        failures.expect("destroy", &workspace.run(&["destroy", "-auto-approve"]), true, &[]);
-        failures.assert_none();
-        assert!(!cluster::runs("h1"));
-    }
+    // The command of `-before` can break a host after the plan has checked it.
+    let before = pid("h1");
+    let reboot = workspace.run(&["reboot", "-auto-approve", "-before=chmod 0750 /opt"]);
+    failures.expect("-before", &reboot, false, &[REFUSED]);
+    assert_eq!(pid("h1"), before);
+    lab::on("h1", "chmod 0755 /opt; cd /etc/systemd/system; rm etcd.service");
+    lab::on("h1", "systemctl mask etcd");
+    failures.expect("destroy", &workspace.run(&["destroy", "-auto-approve"]), true, &[]);
+    failures.assert_none();
+    assert!(!cluster::runs("h1"));
 }

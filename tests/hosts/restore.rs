@@ -278,37 +278,33 @@ fn check_healthy_majority_is_not_left_out(workspace: &Workspace, snapshot: &str)
     assert!(refused.err.contains("Restore would cause a split brain"), "{}", refused.err);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn a_snapshot_restores_the_cluster() {
+    check_snapshot_restore(create(Workspace::new()), None);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn a_snapshot_restores_the_cluster() {
-        check_snapshot_restore(create(Workspace::new()), None);
-    }
+/// etcd 3.4.23 cannot bump the revision.
+#[test]
+#[ignore = "needs the lab"]
+fn a_snapshot_restores_etcd_3_4_with_a_newer_etcdutl() {
+    let workspace = create(Workspace::packaged());
+    assert_no_findings(&workspace);
+    check_snapshot_restore(workspace, Some("3.5.16"));
+}
 
-    /// etcd 3.4.23 cannot bump the revision.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn a_snapshot_restores_etcd_3_4_with_a_newer_etcdutl() {
-        let workspace = create(Workspace::packaged());
-        assert_no_findings(&workspace);
-        check_snapshot_restore(workspace, Some("3.5.16"));
-    }
+/// The image of Kubernetes 1.34.1 has no etcdutl.
+#[test]
+#[ignore = "needs the lab"]
+fn a_snapshot_restores_static_pods_without_etcdutl() {
+    let workspace = Workspace::static_pods();
+    workspace.edit("1.34.3", "1.34.1");
+    check_snapshot_restore(create(workspace), Some("3.6.17"));
+}
 
-    /// The image of Kubernetes 1.34.1 has no etcdutl.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn a_snapshot_restores_static_pods_without_etcdutl() {
-        let workspace = Workspace::static_pods();
-        workspace.edit("1.34.3", "1.34.1");
-        check_snapshot_restore(create(workspace), Some("3.6.17"));
-    }
-
-    /// `docs::recovery` recovers from one of three systemd members.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn restore_recovers_from_two_of_five_members() {
-        check_quorum_loss_recovery();
-    }
+/// `docs::recovery` recovers from one of three systemd members.
+#[test]
+#[ignore = "needs the lab"]
+fn restore_recovers_from_two_of_five_members() {
+    check_quorum_loss_recovery();
 }

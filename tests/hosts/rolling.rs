@@ -133,46 +133,40 @@ fn reboot_waits_for_an_address_that_appears_late() {
     run.expect_exit(0);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn static_pods_restart_and_reboot_without_losing_writes() {
+    lab::reset();
+    let workspace = Workspace::static_pods();
+    workspace.add(EVENTS);
+    workspace.run(&APPLY).expect_exit(0);
+    let client = Client::new();
+    check_restart_under_load(&workspace, &client);
+    check_reboot_under_load(&workspace, &client);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn static_pods_restart_and_reboot_without_losing_writes() {
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        workspace.add(EVENTS);
-        workspace.run(&APPLY).expect_exit(0);
-        let client = Client::new();
-        check_restart_under_load(&workspace, &client);
-        check_reboot_under_load(&workspace, &client);
+    // A reboot also stops the members of a second cluster, so that cluster can refuse it.
+    let reboot = ["reboot", "-auto-approve", TARGET, "infra0"];
+    let preview = workspace.run(&["reboot", TARGET, "infra0"]).expect_exit(1).out;
+    assert_eq!(preview.matches("infra0: wait until infra0 is healthy").count(), 2, "{preview}");
+    lab::on("h2", "mv /etc/kubernetes/manifests/etcd-events.yaml /root");
+    lab::on("h2", "while [ $(pidof etcd | wc -w) != 1 ]; do sleep 0.2; done");
+    let refused = workspace.run(&reboot).expect_exit(1);
+    assert!(refused.err.contains("module.events") && refused.err.contains("quorum would be lost"));
+}
 
-        // A reboot also stops the members of a second cluster, so that cluster can refuse it.
-        let reboot = ["reboot", "-auto-approve", TARGET, "infra0"];
-        let preview = workspace.run(&["reboot", TARGET, "infra0"]).expect_exit(1).out;
-        assert_eq!(preview.matches("infra0: wait until infra0 is healthy").count(), 2, "{preview}");
-        lab::on("h2", "mv /etc/kubernetes/manifests/etcd-events.yaml /root");
-        lab::on("h2", "while [ $(pidof etcd | wc -w) != 1 ]; do sleep 0.2; done");
-        let refused = workspace.run(&reboot).expect_exit(1);
-        assert!(
-            refused.err.contains("module.events") && refused.err.contains("quorum would be lost")
-        );
-    }
-
-    /// `layouts` reboots services under load.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn services_restart_under_load_and_their_reboot_resumes() {
-        lab::reset();
-        let workspace = Workspace::new();
-        fs::copy(lab::env("LAB_SSH_CONFIG"), workspace.work().join("ssh_config")).unwrap();
-        workspace.edit(&lab::env("LAB_SSH_CONFIG"), "ssh_config");
-        workspace.edit("var.user", "\"ops\"");
-        workspace.run(&APPLY).expect_exit(0);
-        assert_no_findings(&workspace);
-        check_restart_under_load(&workspace, &Client::new());
-        check_reboot_resumes_after_a_kill_and_a_host_that_stays_down(&workspace);
-        check_reboot_refuses_a_bastion(&workspace);
-        check_needrestart_and_destroy(&workspace);
-    }
+/// `layouts` reboots services under load.
+#[test]
+#[ignore = "needs the lab"]
+fn services_restart_under_load_and_their_reboot_resumes() {
+    lab::reset();
+    let workspace = Workspace::new();
+    fs::copy(lab::env("LAB_SSH_CONFIG"), workspace.work().join("ssh_config")).unwrap();
+    workspace.edit(&lab::env("LAB_SSH_CONFIG"), "ssh_config");
+    workspace.edit("var.user", "\"ops\"");
+    workspace.run(&APPLY).expect_exit(0);
+    assert_no_findings(&workspace);
+    check_restart_under_load(&workspace, &Client::new());
+    check_reboot_resumes_after_a_kill_and_a_host_that_stays_down(&workspace);
+    check_reboot_refuses_a_bastion(&workspace);
+    check_needrestart_and_destroy(&workspace);
 }

@@ -196,20 +196,16 @@ fn nodes_move_from_packages_to_a_release(cluster: &ServingCluster) {
     on_each(&NODES, to_packages);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn machines_change_one_at_a_time_while_the_workload_serves() {
-        ServingCluster::run_rows(&[
-            ("runtime typo", runtime_typo_is_rolled_back_on_the_first_host),
-            ("runtime setting", runtime_setting_reaches_every_node),
-            ("patch", reboot_patches_every_machine),
-            ("killed reboot", killed_reboot_is_resumed),
-            ("restart", restart_replaces_the_components_of_one_node),
-            ("packages", nodes_move_from_packages_to_a_release),
-            ("removal", removal_respects_the_budget_and_leaves_no_pod),
-        ]);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn machines_change_one_at_a_time_while_the_workload_serves() {
+    ServingCluster::run_rows(&[
+        ("runtime typo", runtime_typo_is_rolled_back_on_the_first_host),
+        ("runtime setting", runtime_setting_reaches_every_node),
+        ("patch", reboot_patches_every_machine),
+        ("killed reboot", killed_reboot_is_resumed),
+        ("restart", restart_replaces_the_components_of_one_node),
+        ("packages", nodes_move_from_packages_to_a_release),
+        ("removal", removal_respects_the_budget_and_leaves_no_pod),
+    ]);
 }

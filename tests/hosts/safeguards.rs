@@ -43,28 +43,23 @@ fn snapshot_precedes_risky_changes_is_pruned_and_survives_destroy() {
     assert_eq!(workspace.run(&["etcdctl", "get", "key"]).out, "key\nvalue\n");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn upgrade_is_refused_until_the_v2_store_is_empty() {
+    lab::reset();
+    let workspace = Workspace::services("3.5.36").single_member();
+    workspace.with_argument("enable-v2 = \"true\", snapshot-count = \"100000\"");
+    workspace.run(&APPLY).expect_exit(0);
+    let v2 = "cd /etc/etcd; ETCDCTL_API=2 etcdctl --endpoints=https://10.77.0.11:2379 \
+          --ca-file=ca.crt --cert-file=member.crt --key-file=member.key";
+    lab::on("h1", &format!("{v2} set /old/key value"));
+    workspace.edit("enable-v2 = \"true\", ", "");
+    workspace.edit("3.5.36", "3.6.17");
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn upgrade_is_refused_until_the_v2_store_is_empty() {
-        lab::reset();
-        let workspace = Workspace::services("3.5.36").single_member();
-        workspace.with_argument("enable-v2 = \"true\", snapshot-count = \"100000\"");
-        workspace.run(&APPLY).expect_exit(0);
-        let v2 = "cd /etc/etcd; ETCDCTL_API=2 etcdctl --endpoints=https://10.77.0.11:2379 \
-              --ca-file=ca.crt --cert-file=member.crt --key-file=member.key";
-        lab::on("h1", &format!("{v2} set /old/key value"));
-        workspace.edit("enable-v2 = \"true\", ", "");
-        workspace.edit("3.5.36", "3.6.17");
-
-        let stopped =
-            workspace.run_until(&APPLY, Some("  infra0: force"), |pid| signal("-TERM", pid));
-        assert!(!stopped.expect_exit(4).out.contains("  infra0: check that"));
-        assert_prints(&workspace.run(&APPLY).expect_exit(3), "etcdctl rm --recursive");
-        assert_eq!(crate::cluster::service_starts("h1"), 1);
-        lab::on("h1", &format!("{v2} rm --recursive /old"));
-        workspace.run(&APPLY).expect_exit(0);
-    }
+    let stopped = workspace.run_until(&APPLY, Some("  infra0: force"), |pid| signal("-TERM", pid));
+    assert!(!stopped.expect_exit(4).out.contains("  infra0: check that"));
+    assert_prints(&workspace.run(&APPLY).expect_exit(3), "etcdctl rm --recursive");
+    assert_eq!(crate::cluster::service_starts("h1"), 1);
+    lab::on("h1", &format!("{v2} rm --recursive /old"));
+    workspace.run(&APPLY).expect_exit(0);
 }

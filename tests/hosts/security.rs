@@ -296,69 +296,65 @@ const EXPLOIT: &str = r#"
     done
     echo finished"#;
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn snapshot_that_runs_code_in_its_verification_cannot_reach_the_member() {
+    let workspace = systemd_cluster(1, "");
+    workspace.run(&APPLY).expect_exit(0);
+    let snapshot = save_snapshot(&workspace);
+    lab::on(
+        "h1",
+        &format!(
+            "umask 022; mkdir /run/systemd/system/quorate-snapshot.service.d
+             printf '[Service]\nExecStartPre=/bin/sh /srv/exploit\n' \
+                 >/run/systemd/system/quorate-snapshot.service.d/exploit.conf
+             cat >/srv/exploit <<'END'\nexec 2>/dev/null{EXPLOIT}\nEND"
+        ),
+    );
+    let unconfined = lab::on("h1", &format!("{AS_ETCD} sh /srv/exploit"));
+    assert!(unconfined.starts_with("reads the key\nreads the data\n"), "{unconfined}");
+    workspace.run(&["snapshot", "verify", &snapshot]).expect_exit(0);
+    let log = "journalctl --sync; journalctl -o cat -u quorate-snapshot.service";
+    let achieved = lab::on("h1", &format!("{log} | grep -E '^(reads|writes|finished)'"));
+    assert_eq!(achieved, "finished\n");
+    assert_eq!(lab::on("h1", "find /run /var/lib -maxdepth 2 -name 'quorate-snapshot*'"), "");
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn snapshot_that_runs_code_in_its_verification_cannot_reach_the_member() {
-        let workspace = systemd_cluster(1, "");
-        workspace.run(&APPLY).expect_exit(0);
-        let snapshot = save_snapshot(&workspace);
-        lab::on(
-            "h1",
-            &format!(
-                "umask 022; mkdir /run/systemd/system/quorate-snapshot.service.d
-                 printf '[Service]\nExecStartPre=/bin/sh /srv/exploit\n' \
-                     >/run/systemd/system/quorate-snapshot.service.d/exploit.conf
-                 cat >/srv/exploit <<'END'\nexec 2>/dev/null{EXPLOIT}\nEND"
-            ),
-        );
-        let unconfined = lab::on("h1", &format!("{AS_ETCD} sh /srv/exploit"));
-        assert!(unconfined.starts_with("reads the key\nreads the data\n"), "{unconfined}");
-        workspace.run(&["snapshot", "verify", &snapshot]).expect_exit(0);
-        let log = "journalctl --sync; journalctl -o cat -u quorate-snapshot.service";
-        let achieved = lab::on("h1", &format!("{log} | grep -E '^(reads|writes|finished)'"));
-        assert_eq!(achieved, "finished\n");
-        assert_eq!(lab::on("h1", "find /run /var/lib -maxdepth 2 -name 'quorate-snapshot*'"), "");
+#[test]
+#[ignore = "needs the lab"]
+fn temporary_etcd_has_no_unauthenticated_listener() {
+    let workspace = systemd_cluster(3, "");
+    workspace.run(&APPLY).expect_exit(0);
+    let snapshot = save_snapshot(&workspace);
+    let verify = ["snapshot", "verify", &snapshot];
+    assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
+    let process = "cd /proc/$(systemctl show --value -p MainPID quorate-snapshot.service)";
+    let sandbox = "echo $(grep -E 'CapBnd|NoNewPrivs' status)";
+    let found = lab::on("h1", &format!("{process}; {sandbox}"));
+    assert_eq!(found, "CapBnd: 0000000000000000 NoNewPrivs: 1\n");
+    workspace.run(&verify).expect_exit(0);
+
+    for host in ["h2", "h3"] {
+        lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
     }
+    let restore = [&RESTORE[..], &["-exclude-survivor=infra1,infra2"]].concat();
+    assert_temporary_etcd_is_private(&workspace, &restore, "quorate-etcd.service");
+    workspace.run(&restore).expect_exit(0);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn temporary_etcd_has_no_unauthenticated_listener() {
-        let workspace = systemd_cluster(3, "");
-        workspace.run(&APPLY).expect_exit(0);
-        let snapshot = save_snapshot(&workspace);
-        let verify = ["snapshot", "verify", &snapshot];
-        assert_temporary_etcd_is_private(&workspace, &verify, "quorate-snapshot.service");
-        let process = "cd /proc/$(systemctl show --value -p MainPID quorate-snapshot.service)";
-        let sandbox = "echo $(grep -E 'CapBnd|NoNewPrivs' status)";
-        let found = lab::on("h1", &format!("{process}; {sandbox}"));
-        assert_eq!(found, "CapBnd: 0000000000000000 NoNewPrivs: 1\n");
-        workspace.run(&verify).expect_exit(0);
-
-        for host in ["h2", "h3"] {
-            lab::on(host, "systemctl stop etcd && rm -r /var/lib/etcd/member");
-        }
-        let restore = [&RESTORE[..], &["-exclude-survivor=infra1,infra2"]].concat();
-        assert_temporary_etcd_is_private(&workspace, &restore, "quorate-etcd.service");
-        workspace.run(&restore).expect_exit(0);
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn running_static_pods_are_restricted_on_request() {
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        workspace.add(APPLICATION);
-        workspace.run(&APPLY).expect_exit(0);
-        workspace.edit("kubernetes_version", "restrict_peers = true\nkubernetes_version");
-        workspace.run(&APPLY).expect_exit(0);
-        let peer = "/etc/kubernetes/pki/etcd/peer";
-        assert_peer_port_is_restricted(&format!("cert={peer}.crt,key={peer}.key"));
-        // A new member makes the cluster resource probe the peer ports.
-        lab::lab(&["reset", "h4"]);
-        workspace.edit("\"10.77.0.13\" }", "\"10.77.0.13\", infra3 = \"10.77.0.14\" }");
-        workspace.run(&APPLY).expect_exit(0);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn running_static_pods_are_restricted_on_request() {
+    lab::reset();
+    let workspace = Workspace::static_pods();
+    workspace.add(APPLICATION);
+    workspace.run(&APPLY).expect_exit(0);
+    workspace.edit("kubernetes_version", "restrict_peers = true\nkubernetes_version");
+    workspace.run(&APPLY).expect_exit(0);
+    let peer = "/etc/kubernetes/pki/etcd/peer";
+    assert_peer_port_is_restricted(&format!("cert={peer}.crt,key={peer}.key"));
+    // A new member makes the cluster resource probe the peer ports.
+    lab::lab(&["reset", "h4"]);
+    workspace.edit("\"10.77.0.13\" }", "\"10.77.0.13\", infra3 = \"10.77.0.14\" }");
+    workspace.run(&APPLY).expect_exit(0);
 }

@@ -259,12 +259,8 @@ fn replay_seed(seed: &str) {
     replay.workspace.run(&["status"]).expect_exit(0);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn simulation_runs_replay_on_real_hosts() {
-        replay_seed(&std::env::var("QUORATE_SEEDS").unwrap_or_else(|_| SEED.to_owned()));
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn simulation_runs_replay_on_real_hosts() {
+    replay_seed(&std::env::var("QUORATE_SEEDS").unwrap_or_else(|_| SEED.to_owned()));
 }

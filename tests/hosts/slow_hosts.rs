@@ -35,26 +35,22 @@ fn apply_waits_for_the_apt_lock() {
     lab::on("h1", "command -v etcdctl");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn slow_host_causes_no_diff() {
+    lab::reset();
+    let workspace = Workspace::static_pods();
+    workspace.run(&APPLY).expect_exit(0);
+    lab::on("h2", SLOW);
+    let plan = workspace.run(&PLAN).expect_exit(0);
+    assert!(!plan.err.contains("healthy"), "{}", plan.err);
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn slow_host_causes_no_diff() {
-        lab::reset();
-        let workspace = Workspace::static_pods();
-        workspace.run(&APPLY).expect_exit(0);
-        lab::on("h2", SLOW);
-        let plan = workspace.run(&PLAN).expect_exit(0);
-        assert!(!plan.err.contains("healthy"), "{}", plan.err);
-
-        lab::on("h3", "pkill -STOP -x etcd");
-        let plan = workspace.run(&PLAN).expect_exit(0);
-        assert!(
-            plan.err.contains("infra2 cannot be queried: no answer within 10 seconds"),
-            "{}",
-            plan.err
-        );
-        lab::on("h3", "pkill -CONT -x etcd");
-    }
+    lab::on("h3", "pkill -STOP -x etcd");
+    let plan = workspace.run(&PLAN).expect_exit(0);
+    assert!(
+        plan.err.contains("infra2 cannot be queried: no answer within 10 seconds"),
+        "{}",
+        plan.err
+    );
+    lab::on("h3", "pkill -CONT -x etcd");
 }

@@ -142,15 +142,11 @@ fn compare_with_etcdctl(version: &str) {
     assert!(etcd.values("/app/") == application);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn show_diff_and_export_agree_with_etcdctl() {
-        for version in ["3.4.23", "3.5.1", "3.5.36", "3.6.17", "3.7.4"] {
-            println!("etcd {version}");
-            compare_with_etcdctl(version);
-        }
+#[test]
+#[ignore = "needs the lab"]
+fn show_diff_and_export_agree_with_etcdctl() {
+    for version in ["3.4.23", "3.5.1", "3.5.36", "3.6.17", "3.7.4"] {
+        println!("etcd {version}");
+        compare_with_etcdctl(version);
     }
 }

@@ -11,7 +11,7 @@ use quorate_providers::advice::Advice;
 use crate::cluster::Client;
 use crate::findings::findings;
 use crate::lab::{self, HOSTS};
-use crate::workspace::{RELEASE_DIR, Run, Workspace};
+use crate::workspace::{RELEASE_DIR, Run, WITH_ETCD_3_4, Workspace};
 
 const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 /// Snapshots are sent to the operator's side of the network, once `/send` exists on the host.
@@ -209,93 +209,88 @@ fn snapshot_is_verified_while_the_first_host_is_off() {
     assert_prints(&named, "Host unreachable");
 }
 
-mod slow {
-    use super::*;
-    use crate::workspace::WITH_ETCD_3_4;
+#[test]
+#[ignore = "needs the lab"]
+fn snapshots_of_services_are_saved_copied_and_checked() {
+    check_scheduled_snapshots(&Workspace::new());
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn snapshots_of_services_are_saved_copied_and_checked() {
-        check_scheduled_snapshots(&Workspace::new());
+/// Writes fail while the database is full and succeed after `defrag`. `status` warns
+/// beforehand, and also reports high peer latency.
+#[test]
+#[ignore = "needs the lab"]
+fn defrag_recovers_a_full_database() {
+    lab::reset();
+    let mut workspace = Workspace::new();
+    workspace.with_argument("quota-backend-bytes = \"16777216\"");
+    workspace.run(&APPLY).expect_exit(0);
+    let client = Client::new();
+    let put =
+        |key: &str, value: &str| client.run(HOSTS[0].2, &["put", key, value]).status.success();
+    let large = "x".repeat(100_000);
+    // A busy machine can cause other findings.
+    let is_nearly_full = || workspace.run(&["status", "-json"]).out.contains("\"nearly_full\"");
+    assert!(!is_nearly_full());
+    (0..100).for_each(|_| assert!(put("large", &large)));
+    while !is_nearly_full() {
+        (0..3).for_each(|_| assert!(put("large", &large)));
     }
-
-    /// Writes fail while the database is full and succeed after `defrag`. `status` warns
-    /// beforehand, and also reports high peer latency.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn defrag_recovers_a_full_database() {
-        lab::reset();
-        let mut workspace = Workspace::new();
-        workspace.with_argument("quota-backend-bytes = \"16777216\"");
-        workspace.run(&APPLY).expect_exit(0);
-        let client = Client::new();
-        let put =
-            |key: &str, value: &str| client.run(HOSTS[0].2, &["put", key, value]).status.success();
-        let large = "x".repeat(100_000);
-        // A busy machine can cause other findings.
-        let is_nearly_full = || workspace.run(&["status", "-json"]).out.contains("\"nearly_full\"");
-        assert!(!is_nearly_full());
-        (0..100).for_each(|_| assert!(put("large", &large)));
-        while !is_nearly_full() {
-            (0..3).for_each(|_| assert!(put("large", &large)));
-        }
-        while put("large", &large) {}
-        let status = workspace.run(&["status"]).expect_exit(3);
-        let advice = Advice::FullDatabase.help().plain();
-        for words in [&advice, "`quorate defrag`", "would free", "`quorate snapshot show`"] {
-            assert_prints(&status, words);
-        }
-        assert_prints(&workspace.run(&["plan"]), &advice);
-        let shown = workspace.run(&["snapshot", "show"]).expect_exit(0);
-        assert_prints(&shown, "Old revisions, led by");
-        let done = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let writer = scope.spawn(|| {
-                let mut written = 0;
-                while written == 0 || !done.load(Ordering::Relaxed) {
-                    written += usize::from(put("small", "yes"));
-                }
-                written
-            });
-            let run = workspace.run(&["defrag", "-auto-approve"]);
-            assert!(put("small", "again"), "{}", run.err);
-            done.store(true, Ordering::Relaxed);
-            assert_prints(&run.expect_exit(0), "3 of 3 voting members healthy");
-            assert!(writer.join().unwrap() > 0);
+    while put("large", &large) {}
+    let status = workspace.run(&["status"]).expect_exit(3);
+    let advice = Advice::FullDatabase.help().plain();
+    for words in [&advice, "`quorate defrag`", "would free", "`quorate snapshot show`"] {
+        assert_prints(&status, words);
+    }
+    assert_prints(&workspace.run(&["plan"]), &advice);
+    let shown = workspace.run(&["snapshot", "show"]).expect_exit(0);
+    assert_prints(&shown, "Old revisions, led by");
+    let done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let mut written = 0;
+            while written == 0 || !done.load(Ordering::Relaxed) {
+                written += usize::from(put("small", "yes"));
+            }
+            written
         });
-        client.wait_until_healthy();
-        workspace.run(&["status"]).expect_exit(0);
-        workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
-        // Without an alarm, defrag does not compact.
-        let idle = workspace.run(&["defrag"]).expect_exit(0);
-        assert_prints(&idle, "nothing was defragmented");
-        let again = workspace.run(&["defrag", "-auto-approve", "-threshold=0"]).expect_exit(0);
-        assert_prints(&again, "defragment the database of");
-        assert!(!again.out.contains("compact the key history"), "{}", again.out);
-        if !lab::is_step_selected("high peer latency") {
-            return;
-        }
-        // At this round-trip time, an SSH login takes about as long as the default limit.
-        workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
-        lab::lab(&["lat", "h3", "200"]);
-        assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
-        lab::lab(&["lat", "h3", "0"]);
+        let run = workspace.run(&["defrag", "-auto-approve"]);
+        assert!(put("small", "again"), "{}", run.err);
+        done.store(true, Ordering::Relaxed);
+        assert_prints(&run.expect_exit(0), "3 of 3 voting members healthy");
+        assert!(writer.join().unwrap() > 0);
+    });
+    client.wait_until_healthy();
+    workspace.run(&["status"]).expect_exit(0);
+    workspace.run(&["plan", "-detailed-exitcode"]).expect_exit(0);
+    // Without an alarm, defrag does not compact.
+    let idle = workspace.run(&["defrag"]).expect_exit(0);
+    assert_prints(&idle, "nothing was defragmented");
+    let again = workspace.run(&["defrag", "-auto-approve", "-threshold=0"]).expect_exit(0);
+    assert_prints(&again, "defragment the database of");
+    assert!(!again.out.contains("compact the key history"), "{}", again.out);
+    if !lab::is_step_selected("high peer latency") {
+        return;
     }
+    // At this round-trip time, an SSH login takes about as long as the default limit.
+    workspace.set_env("QUORATE_TIMEOUT_SCALE", "3");
+    lab::lab(&["lat", "h3", "200"]);
+    assert_eq!(findings(&workspace, &["-for=50s"], 2), ["\"high_peer_latency\" \"infra2\""]);
+    lab::lab(&["lat", "h3", "0"]);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn snapshots_of_packaged_services_are_saved_copied_and_checked() {
-        check_scheduled_snapshots(&Workspace::packaged().single_member());
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn snapshots_of_packaged_services_are_saved_copied_and_checked() {
+    check_scheduled_snapshots(&Workspace::packaged().single_member());
+}
 
-    /// The images of etcd 3.4 and 3.7 have different tools.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn snapshots_of_pods_are_saved_copied_and_checked() {
-        for kubernetes in [WITH_ETCD_3_4, "1.37"] {
-            let workspace = Workspace::static_pods().single_member();
-            workspace.edit("1.34.3", kubernetes);
-            check_scheduled_snapshots(&workspace);
-        }
+/// The images of etcd 3.4 and 3.7 have different tools.
+#[test]
+#[ignore = "needs the lab"]
+fn snapshots_of_pods_are_saved_copied_and_checked() {
+    for kubernetes in [WITH_ETCD_3_4, "1.37"] {
+        let workspace = Workspace::static_pods().single_member();
+        workspace.edit("1.34.3", kubernetes);
+        check_scheduled_snapshots(&workspace);
     }
 }

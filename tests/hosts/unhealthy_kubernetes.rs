@@ -8,21 +8,17 @@ const APPLY: [&str; 2] = ["apply", "-auto-approve"];
 const CONTROL_PLANES: [&str; 2] = ["h4", "h5"];
 const MANIFESTS: &str = "/etc/kubernetes/manifests";
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn faults_are_reported_with_their_causes() {
-        ServingCluster::run_rows(&[
-            ("lost endpoint", lost_endpoint),
-            ("stopped kubelet", stopped_kubelet),
-            ("rejected probes", rejected_probes),
-            ("failing leaders", failing_leaders),
-            ("no API server", no_api_server),
-            ("500 nodes", five_hundred_nodes),
-        ]);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn faults_are_reported_with_their_causes() {
+    ServingCluster::run_rows(&[
+        ("lost endpoint", lost_endpoint),
+        ("stopped kubelet", stopped_kubelet),
+        ("rejected probes", rejected_probes),
+        ("failing leaders", failing_leaders),
+        ("no API server", no_api_server),
+        ("500 nodes", five_hundred_nodes),
+    ]);
 }
 
 /// A fault on some hosts, which is undone even if the row fails.

@@ -285,54 +285,50 @@ fn single_node_gets_an_endpoint(cluster: &mut SharedCluster) {
     assert_converged(cluster);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn three_stacked_nodes_are_adopted_converted_upgraded_and_rebuilt() {
+    SharedCluster::run_rows_on(
+        || SharedCluster::inherit(3),
+        &[
+            ("adoption", adoption_restarts_nothing),
+            ("setting", setting_and_renewal_keep_the_stacked_etcd),
+            ("rollback", unit_that_cannot_start_brings_the_pod_back),
+            ("conversion", conversion_resumes_after_each_kill),
+            ("data", data_is_moved),
+            ("etcd upgrade", etcd_is_upgraded),
+            ("packages", packages_no_longer_decide_the_version),
+            ("Kubernetes upgrade", kubernetes_is_upgraded),
+            ("replacement", machine_is_replaced),
+            ("rebuild", cluster_is_rebuilt),
+        ],
+    );
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn three_stacked_nodes_are_adopted_converted_upgraded_and_rebuilt() {
-        SharedCluster::run_rows_on(
-            || SharedCluster::inherit(3),
-            &[
-                ("adoption", adoption_restarts_nothing),
-                ("setting", setting_and_renewal_keep_the_stacked_etcd),
-                ("rollback", unit_that_cannot_start_brings_the_pod_back),
-                ("conversion", conversion_resumes_after_each_kill),
-                ("data", data_is_moved),
-                ("etcd upgrade", etcd_is_upgraded),
-                ("packages", packages_no_longer_decide_the_version),
-                ("Kubernetes upgrade", kubernetes_is_upgraded),
-                ("replacement", machine_is_replaced),
-                ("rebuild", cluster_is_rebuilt),
-            ],
-        );
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn single_stacked_node_is_adopted_restored_and_converted() {
+    SharedCluster::run_rows_on(
+        || SharedCluster::inherit(1),
+        &[
+            ("adoption", adoption_restarts_nothing),
+            ("setting", setting_and_renewal_keep_the_stacked_etcd),
+            ("restore", stacked_members_are_restored),
+            ("conversion", conversion_resumes_after_each_kill),
+            ("data", data_is_moved),
+            ("endpoint", single_node_gets_an_endpoint),
+        ],
+    );
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn single_stacked_node_is_adopted_restored_and_converted() {
-        SharedCluster::run_rows_on(
-            || SharedCluster::inherit(1),
-            &[
-                ("adoption", adoption_restarts_nothing),
-                ("setting", setting_and_renewal_keep_the_stacked_etcd),
-                ("restore", stacked_members_are_restored),
-                ("conversion", conversion_resumes_after_each_kill),
-                ("data", data_is_moved),
-                ("endpoint", single_node_gets_an_endpoint),
-            ],
-        );
-    }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn stacked_node_is_lost_before_its_conversion_and_rebuilt() {
-        SharedCluster::run_rows_on(
-            || SharedCluster::inherit(1),
-            &[
-                ("adoption", adoption_restarts_nothing),
-                ("rebuild", stacked_cluster_is_rebuilt_as_converted),
-            ],
-        );
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn stacked_node_is_lost_before_its_conversion_and_rebuilt() {
+    SharedCluster::run_rows_on(
+        || SharedCluster::inherit(1),
+        &[
+            ("adoption", adoption_restarts_nothing),
+            ("rebuild", stacked_cluster_is_rebuilt_as_converted),
+        ],
+    );
 }

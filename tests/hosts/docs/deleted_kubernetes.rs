@@ -232,36 +232,32 @@ fn interrupt_export(reader: &Reader, signal: &str) {
     reader.run("test -z \"$(find . -name '*.export.*' -o -name '*.db' -o -name '.quorate-*')\"");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn deleted_namespace_returns_from_a_bucket_while_the_api_serves() {
+    let mut reader = create_cluster();
+    reader.run(SHOP);
+    let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
+    server.request(&["-X", "PUT"], "backups").unwrap();
+    reader.follow("backup-and-restore.md#store-backups-in-s3");
+    // Otherwise `latest` could be the copy on the host.
+    lab::on("h1", "rm /var/backups/etcd/etcd-*");
+    let shown = reader.run("quorate snapshot show latest");
+    println!("{shown}");
+    assert_contains(&unwrapped(&shown), "Snapshot s3://backups/etcd/prod/etcd-");
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn deleted_namespace_returns_from_a_bucket_while_the_api_serves() {
-        let mut reader = create_cluster();
-        reader.run(SHOP);
-        let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
-        server.request(&["-X", "PUT"], "backups").unwrap();
-        reader.follow("backup-and-restore.md#store-backups-in-s3");
-        // Otherwise `latest` could be the copy on the host.
-        lab::on("h1", "rm /var/backups/etcd/etcd-*");
-        let shown = reader.run("quorate snapshot show latest");
-        println!("{shown}");
-        assert_contains(&unwrapped(&shown), "Snapshot s3://backups/etcd/prod/etcd-");
+    judge::keeps_serving(|| recover_namespace(&mut reader));
+    interrupt_export(&reader, "KILL");
+    interrupt_export(&reader, "TERM");
+    assert_contains(&reader.run("quorate history | tail -n 1"), "interrupted");
+    judge::keeps_serving(|| recover_secret_with_captured_key(&mut reader));
 
-        judge::keeps_serving(|| recover_namespace(&mut reader));
-        interrupt_export(&reader, "KILL");
-        interrupt_export(&reader, "TERM");
-        assert_contains(&reader.run("quorate history | tail -n 1"), "interrupted");
-        judge::keeps_serving(|| recover_secret_with_captured_key(&mut reader));
+    reader.run("quorate etcdctl put /app/kept new; quorate etcdctl del '/app/lost key'");
+    reader.follow("recover-deleted-data.md#recover-other-keys");
+    assert_eq!(reader.value("/app/kept"), "new");
+    assert_eq!(reader.value("'/app/lost key'"), "a \"value\"");
 
-        reader.run("quorate etcdctl put /app/kept new; quorate etcdctl del '/app/lost key'");
-        reader.follow("recover-deleted-data.md#recover-other-keys");
-        assert_eq!(reader.value("/app/kept"), "new");
-        assert_eq!(reader.value("'/app/lost key'"), "a \"value\"");
-
-        let unapproved = reader.run_expecting("quorate restore latest -input=false", 1);
-        assert_contains(&unapproved, "quorate snapshot diff s3://backups/etcd/prod/etcd-");
-        reader.run("quorate plan -detailed-exitcode");
-    }
+    let unapproved = reader.run_expecting("quorate restore latest -input=false", 1);
+    assert_contains(&unapproved, "quorate snapshot diff s3://backups/etcd/prod/etcd-");
+    reader.run("quorate plan -detailed-exitcode");
 }

@@ -111,12 +111,8 @@ fn turn_on(cluster: &mut SharedCluster) {
     assert_stored_with(cluster, &["key1"]);
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn encryption_is_turned_off_and_on() {
-        SharedCluster::run_rows(&Layout::readme(), &[("turn off", turn_off), ("turn on", turn_on)]);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn encryption_is_turned_off_and_on() {
+    SharedCluster::run_rows(&Layout::readme(), &[("turn off", turn_off), ("turn on", turn_on)]);
 }

@@ -100,98 +100,94 @@ fn open_ports_in_firewalld(reader: &Reader) {
     on_each(&format!("set -e\n{}", reader.code_of("requirements.md#network-ports")));
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn static_pods_survive_a_power_loss_on_hosts_like_rhel() {
+    let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..3]);
+    on_each("test -n \"$BASH\" && ! systemctl is-enabled kubelet");
+    reader.run(
+        "mkdir prod; cd prod
+         quorate init infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13
+         grep etcd-static-pod main.hcl",
+    );
+    open_ports_in_firewalld(&reader);
+    reader.run(&format!("quorate apply; {RESTORE}"));
+    lab::power_cycle(&["h1", "h2", "h3"]);
+    until("the members are back", || {
+        let (status, _) = reader.terminal.run("sleep 2; quorate status");
+        status == Some(0)
+    });
+    reader.assert_converged(&THREE);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn static_pods_survive_a_power_loss_on_hosts_like_rhel() {
-        let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..3]);
-        on_each("test -n \"$BASH\" && ! systemctl is-enabled kubelet");
-        reader.run(
-            "mkdir prod; cd prod
-             quorate init infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13
-             grep etcd-static-pod main.hcl",
-        );
-        open_ports_in_firewalld(&reader);
-        reader.run(&format!("quorate apply; {RESTORE}"));
-        lab::power_cycle(&["h1", "h2", "h3"]);
-        until("the members are back", || {
-            let (status, _) = reader.terminal.run("sleep 2; quorate status");
-            status == Some(0)
-        });
-        reader.assert_converged(&THREE);
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn release_and_its_firewall_work_on_hosts_like_rhel() {
+    let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..4]);
+    init(&reader, 3);
+    open_ports_in_firewalld(&reader);
+    reader.run("quorate apply");
+    let connect = "timeout 5 bash -c ': </dev/tcp/10.77.0.11/2379'";
+    assert!(lab::succeeds_on("h4", connect));
+    reader.configure("etcd", "clients = [\"10.77.0.1\"]");
+    reader.run(&format!("quorate apply; {RESTORE}; quorate snapshot verify latest"));
+    on_each("firewall-cmd --reload");
+    assert!(!lab::succeeds_on("h4", connect));
+    reader.assert_converged(&THREE);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn release_and_its_firewall_work_on_hosts_like_rhel() {
-        let reader = Reader::new(Hosts::LikeRhel, &MEMBERS[..4]);
-        init(&reader, 3);
-        open_ports_in_firewalld(&reader);
-        reader.run("quorate apply");
-        let connect = "timeout 5 bash -c ': </dev/tcp/10.77.0.11/2379'";
-        assert!(lab::succeeds_on("h4", connect));
-        reader.configure("etcd", "clients = [\"10.77.0.1\"]");
-        reader.run(&format!("quorate apply; {RESTORE}; quorate snapshot verify latest"));
-        on_each("firewall-cmd --reload");
-        assert!(!lab::succeeds_on("h4", connect));
-        reader.assert_converged(&THREE);
+#[test]
+#[ignore = "needs the lab"]
+fn blocked_peer_port_is_named_and_session_limits_have_no_effect() {
+    let reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
+    // ufw drops, and firewalld rejects.
+    firewall("h2", "drop");
+    assert_contains(&init(&reader, 3), "port 2380 of 10.77.0.12");
+    for verdict in ["reject with icmpx admin-prohibited", "reject"] {
+        firewall("h2", verdict);
+        assert_refused(&reader, &["port 2380 of 10.77.0.12", "firewall"]);
     }
+    firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
+    reader.run("quorate apply");
+    check_session_limits_and_login_scripts(&reader);
+    lab(&["readonly", "h2", "/usr"]);
+    reader.run("quorate plan -detailed-exitcode");
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn blocked_peer_port_is_named_and_session_limits_have_no_effect() {
-        let reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
-        // ufw drops, and firewalld rejects.
-        firewall("h2", "drop");
-        assert_contains(&init(&reader, 3), "port 2380 of 10.77.0.12");
-        for verdict in ["reject with icmpx admin-prohibited", "reject"] {
-            firewall("h2", verdict);
-            assert_refused(&reader, &["port 2380 of 10.77.0.12", "firewall"]);
-        }
-        firewall("h2", "tcp dport { 2379, 2380 } accept; drop");
-        reader.run("quorate apply");
-        check_session_limits_and_login_scripts(&reader);
-        lab(&["readonly", "h2", "/usr"]);
-        reader.run("quorate plan -detailed-exitcode");
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn slow_login_works_with_the_users_own_timeouts() {
+    let reader = Reader::new(Hosts::Bare, &MEMBERS[..1]);
+    init(&reader, 1);
+    reader.run("quorate apply");
+    let delay = "session optional pam_exec.so type=open_session /bin/sleep 25";
+    lab::on("h1", &format!("echo {delay} >>/etc/pam.d/sshd"));
+    assert_contains(&reader.run_expecting("quorate plan", 3), "ServerAliveInterval");
+    reader.run("QUORATE_TIMEOUT_SCALE=3 quorate plan -detailed-exitcode");
+    reader.run(&format!("sed -i '1i ServerAliveInterval 30' {}", lab::env("LAB_SSH_CONFIG")));
+    reader.run("quorate plan -detailed-exitcode; quorate status");
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn slow_login_works_with_the_users_own_timeouts() {
-        let reader = Reader::new(Hosts::Bare, &MEMBERS[..1]);
-        init(&reader, 1);
-        reader.run("quorate apply");
-        let delay = "session optional pam_exec.so type=open_session /bin/sleep 25";
-        lab::on("h1", &format!("echo {delay} >>/etc/pam.d/sshd"));
-        assert_contains(&reader.run_expecting("quorate plan", 3), "ServerAliveInterval");
-        reader.run("QUORATE_TIMEOUT_SCALE=3 quorate plan -detailed-exitcode");
-        reader.run(&format!("sed -i '1i ServerAliveInterval 30' {}", lab::env("LAB_SSH_CONFIG")));
-        reader.run("quorate plan -detailed-exitcode; quorate status");
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn busybox_is_refused() {
+    let reader = Reader::new(Hosts::Bare, &MEMBERS[..1]);
+    lab(&["userland", "h1", "busybox"]);
+    assert_contains(&init(&reader, 1), "coreutils");
+    assert_refused(&reader, &["without the GNU options: coreutils"]);
+}
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn busybox_is_refused() {
-        let reader = Reader::new(Hosts::Bare, &MEMBERS[..1]);
-        lab(&["userland", "h1", "busybox"]);
-        assert_contains(&init(&reader, 1), "coreutils");
-        assert_refused(&reader, &["without the GNU options: coreutils"]);
+#[test]
+#[ignore = "needs the lab"]
+fn quick_start_and_restore_work_with_uutils_sudo_rs_and_an_immutable_usr() {
+    let mut reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
+    for host in ["h1", "h2", "h3"] {
+        lab(&["userland", host, "sudo-rs"]);
+        lab(&["userland", host, "coreutils"]);
+        lab(&["readonly", host, "/usr"]);
     }
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn quick_start_and_restore_work_with_uutils_sudo_rs_and_an_immutable_usr() {
-        let mut reader = Reader::new(Hosts::Bare, &MEMBERS[..3]);
-        for host in ["h1", "h2", "h3"] {
-            lab(&["userland", host, "sudo-rs"]);
-            lab(&["userland", host, "coreutils"]);
-            lab(&["readonly", host, "/usr"]);
-        }
-        on_each("sync --version | grep uutils && sudo --version 2>&1 | grep sudo-rs");
-        reader.follow("quick-start.md#create-a-cluster");
-        reader.run(&format!("{RESTORE}; quorate snapshot verify latest"));
-        reader.assert_converged(&THREE);
-    }
+    on_each("sync --version | grep uutils && sudo --version 2>&1 | grep sudo-rs");
+    reader.follow("quick-start.md#create-a-cluster");
+    reader.run(&format!("{RESTORE}; quorate snapshot verify latest"));
+    reader.assert_converged(&THREE);
 }

@@ -226,115 +226,107 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     }
 }
 
-mod slow {
-    use super::*;
+/// The members run under systemd.
+#[test]
+#[ignore = "needs the lab"]
+fn operator_runs_kubeadm_and_recovers_from_exported_keys() {
+    let mut reader = Reader::new(Hosts::WithKubelet, &ADDRESSES[..4]);
+    let members = "infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13";
+    reader.run(&format!(
+        "mkdir prod; cd prod; quorate init -etcd-mirror={} {members}
+         printf '%s\\n' 'apiVersion: kubelet.config.k8s.io/v1beta1' 'kind: KubeletConfiguration' \\
+           'cgroupDriver: {}' 'failCgroupV1: false' --- \\
+           'apiVersion: kubeadm.k8s.io/v1beta4' \\
+           'kind: ClusterConfiguration' 'kubernetesVersion: v{}' > kubeadm.yaml",
+        lab::mirror(),
+        lab::env("LAB_CGROUP_DRIVER"),
+        lab::env("LAB_KUBERNETES"),
+    ));
+    let init = |flags: &str| {
+        lab::lab(&["kubernetes", "h4"]);
+        let ignore = ignore_preflight_errors();
+        lab::on("h4", &format!("kubeadm init {ignore} {flags}"));
+    };
+    reader.follow("self-managed-kubernetes.md#run-kubeadm-yourself");
+    reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
+    init("--config /root/kubeadm.yaml");
+    judge::deploy("h4");
+    judge::assert_new_pod_works();
+    assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
+    install_kubectl(&reader);
+    reader.run(
+        "quorate apply; quorate kubernetes kubeconfig ~/.kube/config
+         kubectl create configmap kept; quorate etcdctl put first written",
+    );
+    reader.assert_converged(&THREE);
 
-    /// The members run under systemd.
-    #[test]
-    #[ignore = "needs the lab"]
-    fn operator_runs_kubeadm_and_recovers_from_exported_keys() {
-        let mut reader = Reader::new(Hosts::WithKubelet, &ADDRESSES[..4]);
-        let members = "infra0=ops@10.77.0.11 infra1=ops@10.77.0.12 infra2=ops@10.77.0.13";
-        reader.run(&format!(
-            "mkdir prod; cd prod; quorate init -etcd-mirror={} {members}
-             printf '%s\\n' 'apiVersion: kubelet.config.k8s.io/v1beta1' 'kind: KubeletConfiguration' \\
-               'cgroupDriver: {}' 'failCgroupV1: false' --- \\
-               'apiVersion: kubeadm.k8s.io/v1beta4' \\
-               'kind: ClusterConfiguration' 'kubernetesVersion: v{}' > kubeadm.yaml",
-            lab::mirror(),
-            lab::env("LAB_CGROUP_DRIVER"),
-            lab::env("LAB_KUBERNETES"),
-        ));
-        let init = |flags: &str| {
-            lab::lab(&["kubernetes", "h4"]);
-            let ignore = ignore_preflight_errors();
-            lab::on("h4", &format!("kubeadm init {ignore} {flags}"));
-        };
-        reader.follow("self-managed-kubernetes.md#run-kubeadm-yourself");
-        reader.run("ssh ops@10.77.0.14 sudo tee /root/kubeadm.yaml < kubeadm.yaml");
-        init("--config /root/kubeadm.yaml");
-        judge::deploy("h4");
-        judge::assert_new_pod_works();
-        assert_contains(&reader.run("quorate status"), "Kubernetes keys are not captured");
-        install_kubectl(&reader);
-        reader.run(
-            "quorate apply; quorate kubernetes kubeconfig ~/.kube/config
-             kubectl create configmap kept; quorate etcdctl put first written",
-        );
-        reader.assert_converged(&THREE);
+    reader.reinstall(&["h4"]);
+    reader.follow("kubernetes-certificates.md#export-the-keys");
+    // As the page says, the add-ons return from etcd.
+    init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
+    lab::on(
+        "h4",
+        "kubeadm init phase upload-config kubeadm --config /etc/kubernetes/pki/kubeadm.yaml",
+    );
+    reader.run("kubectl get configmap kept");
+    judge::assert_new_pod_works();
+    reader.assert_converged(&THREE);
 
-        reader.reinstall(&["h4"]);
-        reader.follow("kubernetes-certificates.md#export-the-keys");
-        // As the page says, the add-ons return from etcd.
-        init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
-        lab::on(
-            "h4",
-            "kubeadm init phase upload-config kubeadm --config /etc/kubernetes/pki/kubeadm.yaml",
-        );
-        reader.run("kubectl get configmap kept");
-        judge::assert_new_pod_works();
-        reader.assert_converged(&THREE);
+    let api_server = lab::on("h4", "pidof kube-apiserver");
+    println!("{}", reader.follow("adopt-kubernetes.md#move-from-control_planes-to-the-module"));
+    assert_eq!(lab::on("h4", "pidof kube-apiserver"), api_server);
+    reader.assert_converged(&THREE);
+}
 
-        let api_server = lab::on("h4", "pidof kube-apiserver");
-        println!("{}", reader.follow("adopt-kubernetes.md#move-from-control_planes-to-the-module"));
-        assert_eq!(lab::on("h4", "pidof kube-apiserver"), api_server);
-        reader.assert_converged(&THREE);
+#[test]
+#[ignore = "needs the lab"]
+fn stacked_etcd_is_migrated_and_a_control_plane_node_is_added() {
+    let addresses = ["10.0.0.11", "10.0.0.12", "10.0.0.21", "10.0.0.22", "10.0.0.23", "10.0.0.13"];
+    let mut reader = Reader::new(Hosts::WithKubelet, &addresses);
+    for (host, name) in [("h1", "master0"), ("h2", "master1"), ("h6", "master2")] {
+        lab::on(host, &format!("hostname {name} && hostname > /etc/hostname"));
+    }
+    let _balancer = Balancer::before(&["h1", "h2"]);
+    script("layout", &["stacked", "2", "10.77.0.1:6443"]);
+    ["h1", "h2"].iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
+    lab::lab(&["kubernetes", "h6"]);
+    judge::deploy("h1");
+    let watch = judge::Watch::begin();
+    reader.follow("self-managed-kubernetes.md#1-adopt-the-stacked-cluster");
+    reader.run("quorate etcdctl put first written");
+    reader.continue_in_fresh_clone();
+    let writer = Writer::begin("h6");
+    reader.follow("self-managed-kubernetes.md#2-add-the-new-members");
+    tolerate_cgroup_v1(&reader);
+    lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
+    assert_contains(&reader.run_expecting("quorate plan", 3), "admin.conf");
+    lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
+    reader.run("quorate apply");
+    reader.assert_converged(&["etcd1", "etcd2", "etcd3", "master0", "master1"]);
+    reader.follow_and_apply("self-managed-kubernetes.md#3-remove-the-stacked-members");
+    reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
+    let longest = writer.end();
+    assert!(longest.as_secs() < 5, "{longest:?}");
+    watch.end().assert_kept_serving();
+    judge::assert_new_pod_works();
+    for host in ["h1", "h2"] {
+        lab::on(host, "test ! -e /etc/kubernetes/manifests/etcd.yaml && kubeadm certs renew all");
     }
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn stacked_etcd_is_migrated_and_a_control_plane_node_is_added() {
-        let addresses =
-            ["10.0.0.11", "10.0.0.12", "10.0.0.21", "10.0.0.22", "10.0.0.23", "10.0.0.13"];
-        let mut reader = Reader::new(Hosts::WithKubelet, &addresses);
-        for (host, name) in [("h1", "master0"), ("h2", "master1"), ("h6", "master2")] {
-            lab::on(host, &format!("hostname {name} && hostname > /etc/hostname"));
-        }
-        let _balancer = Balancer::before(&["h1", "h2"]);
-        script("layout", &["stacked", "2", "10.77.0.1:6443"]);
-        ["h1", "h2"].iter().for_each(|host| drop(lab::on(host, RESTRICT_KUBELET_CLIENT)));
-        lab::lab(&["kubernetes", "h6"]);
-        judge::deploy("h1");
-        let watch = judge::Watch::begin();
-        reader.follow("self-managed-kubernetes.md#1-adopt-the-stacked-cluster");
-        reader.run("quorate etcdctl put first written");
-        reader.continue_in_fresh_clone();
-        let writer = Writer::begin("h6");
-        reader.follow("self-managed-kubernetes.md#2-add-the-new-members");
-        tolerate_cgroup_v1(&reader);
-        lab::on("h1", "mv /etc/kubernetes/admin.conf /root");
-        assert_contains(&reader.run_expecting("quorate plan", 3), "admin.conf");
-        lab::on("h1", "mv /root/admin.conf /etc/kubernetes");
-        reader.run("quorate apply");
-        reader.assert_converged(&["etcd1", "etcd2", "etcd3", "master0", "master1"]);
-        reader.follow_and_apply("self-managed-kubernetes.md#3-remove-the-stacked-members");
-        reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
-        let longest = writer.end();
-        assert!(longest.as_secs() < 5, "{longest:?}");
-        watch.end().assert_kept_serving();
-        judge::assert_new_pod_works();
-        for host in ["h1", "h2"] {
-            lab::on(
-                host,
-                "test ! -e /etc/kubernetes/manifests/etcd.yaml && kubeadm certs renew all",
-            );
-        }
-
-        let section = "self-managed-kubernetes.md#add-a-control-plane-node-after-the-migration";
-        let printed = reader.step(section);
-        let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
-        let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);
-        let flags = format!("{} --control-plane --certificate-key", ignore_preflight_errors());
-        judge::keeps_serving(|| {
-            lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
-            reader.follow_and_apply(section);
-        });
-        reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
-        install_kubectl(&reader);
-        reader.run(
-            "mkdir ~/.kube && ssh ops@h6 sudo cat /etc/kubernetes/admin.conf |
-             sed -n '/^apiVersion/,$p' > ~/.kube/config",
-        );
-        wait_for_nodes(&reader, 3);
-    }
+    let section = "self-managed-kubernetes.md#add-a-control-plane-node-after-the-migration";
+    let printed = reader.step(section);
+    let join = printed.lines().find(|line| line.starts_with("kubeadm join")).unwrap();
+    let key = printed.lines().skip_while(|line| !line.contains("certificate key")).nth(1);
+    let flags = format!("{} --control-plane --certificate-key", ignore_preflight_errors());
+    judge::keeps_serving(|| {
+        lab::on("h6", &format!("{join} {flags} {}", key.unwrap()));
+        reader.follow_and_apply(section);
+    });
+    reader.assert_converged(&["etcd1", "etcd2", "etcd3"]);
+    install_kubectl(&reader);
+    reader.run(
+        "mkdir ~/.kube && ssh ops@h6 sudo cat /etc/kubernetes/admin.conf |
+         sed -n '/^apiVersion/,$p' > ~/.kube/config",
+    );
+    wait_for_nodes(&reader, 3);
 }

@@ -134,27 +134,23 @@ fn assert_nothing_is_plaintext(cluster: &SharedCluster) {
     }
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn readme_example_is_created_on_fresh_machines_and_survives_their_loss() {
-        SharedCluster::run_rows(
-            &Layout::readme(),
-            &[
-                ("creation", is_created),
-                ("hardening", layout_kubernetes::is_hardened),
-                ("taint", layout_kubernetes::taint_converges),
-                ("kubeadm reset", layout_kubernetes::member_survives_kubeadm_reset),
-                ("power cut", survives_a_power_cut),
-                ("replacement", replace_a_lost_machine),
-                ("backup", back_up),
-                ("replaced key", encrypted_kubernetes::replaced_key_is_named_and_put_back),
-                ("key rotation", encrypted_kubernetes::rotate_key_with_kills),
-                ("rebuild", rebuild_with_one_machine_off),
-                ("reboot", reboot),
-            ],
-        );
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn readme_example_is_created_on_fresh_machines_and_survives_their_loss() {
+    SharedCluster::run_rows(
+        &Layout::readme(),
+        &[
+            ("creation", is_created),
+            ("hardening", layout_kubernetes::is_hardened),
+            ("taint", layout_kubernetes::taint_converges),
+            ("kubeadm reset", layout_kubernetes::member_survives_kubeadm_reset),
+            ("power cut", survives_a_power_cut),
+            ("replacement", replace_a_lost_machine),
+            ("backup", back_up),
+            ("replaced key", encrypted_kubernetes::replaced_key_is_named_and_put_back),
+            ("key rotation", encrypted_kubernetes::rotate_key_with_kills),
+            ("rebuild", rebuild_with_one_machine_off),
+            ("reboot", reboot),
+        ],
+    );
 }

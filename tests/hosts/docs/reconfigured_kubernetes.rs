@@ -158,52 +158,48 @@ fn renew_after_expiry(reader: &Reader) {
     NODES.into_iter().for_each(wait_for_api_server);
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses() {
+    let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
+    let client = Client::begin();
+    judge::keeps_serving(|| roll_back_a_bad_flag(&reader));
+    judge::keeps_serving(|| reconfigure_despite_kills(&mut reader));
+    judge::keeps_serving(|| renew_despite_a_kill(&mut reader));
+    client.assert_no_failure();
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses() {
-        let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
-        let client = Client::begin();
-        judge::keeps_serving(|| roll_back_a_bad_flag(&reader));
-        judge::keeps_serving(|| reconfigure_despite_kills(&mut reader));
-        judge::keeps_serving(|| renew_despite_a_kill(&mut reader));
-        client.assert_no_failure();
+    judge::keeps_serving(|| {
+        upgrade_control_plane();
+        // kubeadm has rewritten the configuration of these kubelets.
+        for node in NODES {
+            lab::on(node, "systemctl restart kubelet");
+        }
+    });
+    assert_apply_restarts_nothing(&reader);
+    assert_reconfigured(&reader, &NODES);
+    judge::service_keeps_serving(|| renew_after_expiry(&reader));
 
-        judge::keeps_serving(|| {
-            upgrade_control_plane();
-            // kubeadm has rewritten the configuration of these kubelets.
-            for node in NODES {
-                lab::on(node, "systemctl restart kubelet");
-            }
-        });
-        assert_apply_restarts_nothing(&reader);
-        assert_reconfigured(&reader, &NODES);
-        judge::service_keeps_serving(|| renew_after_expiry(&reader));
+    let watch = judge::Watch::begin();
+    lab::lab(&["off", "h4"]);
+    drop(balancer);
+    let _balancer = Balancer::before(&["h5", "h7"]);
+    lab::lab(&["kubernetes", "h7"]);
+    reader.follow_and_apply("replace-kubernetes-nodes.md#replace-a-control-plane-node");
+    watch.end().assert_kept_serving();
+    judge::assert_new_pod_works();
+    assert_reconfigured(&reader, &["h5", "h7"]);
 
-        let watch = judge::Watch::begin();
-        lab::lab(&["off", "h4"]);
-        drop(balancer);
-        let _balancer = Balancer::before(&["h5", "h7"]);
-        lab::lab(&["kubernetes", "h7"]);
-        reader.follow_and_apply("replace-kubernetes-nodes.md#replace-a-control-plane-node");
-        watch.end().assert_kept_serving();
-        judge::assert_new_pod_works();
-        assert_reconfigured(&reader, &["h5", "h7"]);
-
-        // The snapshot has a setting that the configuration does not.
-        reader.run(
-            "kubectl -n kube-system get configmap kubeadm-config -o yaml |
-               sed s/registry.k8s.io/attacker.example/ | kubectl replace -f -
-             quorate snapshot save ~/etcd.db",
-        );
-        assert_contains(&reader.run("quorate plan"), "attacker.example");
-        reader.reinstall(&["h1", "h2", "h3", "h5", "h7"]);
-        ["h5", "h7"].iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
-        println!("{}", reader.run("quorate restore ~/etcd.db"));
-        wait_for_nodes(&reader, 3);
-        judge::assert_new_pod_works();
-        assert_reconfigured(&reader, &["h5", "h7"]);
-    }
+    // The snapshot has a setting that the configuration does not.
+    reader.run(
+        "kubectl -n kube-system get configmap kubeadm-config -o yaml |
+           sed s/registry.k8s.io/attacker.example/ | kubectl replace -f -
+         quorate snapshot save ~/etcd.db",
+    );
+    assert_contains(&reader.run("quorate plan"), "attacker.example");
+    reader.reinstall(&["h1", "h2", "h3", "h5", "h7"]);
+    ["h5", "h7"].iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
+    println!("{}", reader.run("quorate restore ~/etcd.db"));
+    wait_for_nodes(&reader, 3);
+    judge::assert_new_pod_works();
+    assert_reconfigured(&reader, &["h5", "h7"]);
 }

@@ -87,29 +87,25 @@ fn lost_state_is_recovered() {
     assert!((0..20).any(reports), "status does not report the lost data");
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn restored_member_is_kept_with_a_state_from_before_the_restore() {
+    let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
+    reader.run("cp quorate.state.json ~/outdated.json");
+    ["h2", "h3"].iter().for_each(|host| drop(lab::lab(&["off", host])));
+    reader.run_expecting("quorate restore -powered-off=infra1,infra2", 3);
+    reader.run("quorate etcdctl -member=infra0 put restored written");
+    boot_into_split_brain(&mut reader);
+    lab::on("h1", "systemctl stop etcd");
+    reader.run("rm quorate.state.json* && cp ~/outdated.json quorate.state.json");
+    let refusal = reader.run_expecting("quorate apply", 1);
+    println!("{refusal}");
+    assert_contains(&refusal, "Member may have the data of another cluster");
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn restored_member_is_kept_with_a_state_from_before_the_restore() {
-        let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
-        reader.run("cp quorate.state.json ~/outdated.json");
-        ["h2", "h3"].iter().for_each(|host| drop(lab::lab(&["off", host])));
-        reader.run_expecting("quorate restore -powered-off=infra1,infra2", 3);
-        reader.run("quorate etcdctl -member=infra0 put restored written");
-        boot_into_split_brain(&mut reader);
-        lab::on("h1", "systemctl stop etcd");
-        reader.run("rm quorate.state.json* && cp ~/outdated.json quorate.state.json");
-        let refusal = reader.run_expecting("quorate apply", 1);
-        println!("{refusal}");
-        assert_contains(&refusal, "Member may have the data of another cluster");
-
-        let advised = "quorate restore -exclude-survivor=infra1,infra2";
-        assert_contains(&refusal, advised);
-        ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, "systemctl stop etcd")));
-        assert_contains(&reader.run_expecting(advised, 0), "is on infra0, but the state records");
-        reader.assert_converged(&THREE);
-        assert_eq!(reader.value("restored"), "written");
-    }
+    let advised = "quorate restore -exclude-survivor=infra1,infra2";
+    assert_contains(&refusal, advised);
+    ["h2", "h3"].iter().for_each(|host| drop(lab::on(host, "systemctl stop etcd")));
+    assert_contains(&reader.run_expecting(advised, 0), "is on infra0, but the state records");
+    reader.assert_converged(&THREE);
+    assert_eq!(reader.value("restored"), "written");
 }

@@ -24,35 +24,31 @@ struct Session {
     problems: Vec<String>,
 }
 
-mod slow {
-    use super::*;
+#[test]
+#[ignore = "needs the lab"]
+fn nine_tasks_fit_their_row_budgets_and_match_the_pages() {
+    let mut reader = Reader::new(Hosts::Bare, &MEMBERS[..4]);
+    reader.terminal.has_screen = true;
+    let mut session = Session { reader, rows: 0, problems: Vec::new() };
+    let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
+    server.request(&["-X", "PUT"], "backups").unwrap();
 
-    #[test]
-    #[ignore = "needs the lab"]
-    fn nine_tasks_fit_their_row_budgets_and_match_the_pages() {
-        let mut reader = Reader::new(Hosts::Bare, &MEMBERS[..4]);
-        reader.terminal.has_screen = true;
-        let mut session = Session { reader, rows: 0, problems: Vec::new() };
-        let server = S3Server::start("ACCESS_KEY", "SECRET_KEY");
-        server.request(&["-X", "PUT"], "backups").unwrap();
+    session.create_and_connect();
+    session.upgrade();
+    session.rotate_the_ca();
+    session.lead_from_infra0();
+    let reboot = session.follow("restart-and-reboot.md#patch-the-operating-system-and-reboot");
+    session.shows("restart-and-reboot.md", "reboot", summary(&reboot));
+    session.replace_a_host();
+    let backups = session.follow("backup-and-restore.md#store-backups-in-s3");
+    assert_contains(&backups, &session.reader.run("cat recipients.txt").trim()[..20]);
+    session.shows("backup-and-restore.md", "s3", summary(&backups));
+    session.recover_quorum();
+    session.rebuild();
 
-        session.create_and_connect();
-        session.upgrade();
-        session.rotate_the_ca();
-        session.lead_from_infra0();
-        let reboot = session.follow("restart-and-reboot.md#patch-the-operating-system-and-reboot");
-        session.shows("restart-and-reboot.md", "reboot", summary(&reboot));
-        session.replace_a_host();
-        let backups = session.follow("backup-and-restore.md#store-backups-in-s3");
-        assert_contains(&backups, &session.reader.run("cat recipients.txt").trim()[..20]);
-        session.shows("backup-and-restore.md", "s3", summary(&backups));
-        session.recover_quorum();
-        session.rebuild();
-
-        let total = session.rows;
-        println!("ROWS: {total} of 1000");
-        assert!(total <= 1000 && session.problems.is_empty(), "{}", session.problems.join("\n\n"));
-    }
+    let total = session.rows;
+    println!("ROWS: {total} of 1000");
+    assert!(total <= 1000 && session.problems.is_empty(), "{}", session.problems.join("\n\n"));
 }
 
 impl Session {

@@ -225,26 +225,22 @@ fn one_edit_and_one_apply_upgrade_everything(cluster: &mut SharedCluster) {
     gaps.assert_kept_serving();
 }
 
-mod slow {
-    use super::*;
-
-    #[test]
-    #[ignore = "needs the lab"]
-    fn upgrade_survives_faults_is_rolled_back_and_runs_as_documented() {
-        SharedCluster::run_rows(
-            &Layout { version: lab::kubernetes_before_upgrade(), has_worker: true },
-            &[
-                ("old gate", old_release_accepts_the_gate),
-                ("missing image", missing_image_stops_nothing),
-                ("removed gate", removed_gate_stops_nothing),
-                ("power cut", power_cut_starts_no_staged_kubelet),
-                ("snapshot", snapshot_is_copied_off_its_host),
-                ("kill", resumed_apply_is_killed),
-                ("lost machine", machine_is_lost_after_the_first_node_and_replaced),
-                ("budget", budget_delays_the_rest_of_the_upgrade),
-                ("rollback", cluster_is_rebuilt_with_the_old_version),
-                ("one apply", one_edit_and_one_apply_upgrade_everything),
-            ],
-        );
-    }
+#[test]
+#[ignore = "needs the lab"]
+fn upgrade_survives_faults_is_rolled_back_and_runs_as_documented() {
+    SharedCluster::run_rows(
+        &Layout { version: lab::kubernetes_before_upgrade(), has_worker: true },
+        &[
+            ("old gate", old_release_accepts_the_gate),
+            ("missing image", missing_image_stops_nothing),
+            ("removed gate", removed_gate_stops_nothing),
+            ("power cut", power_cut_starts_no_staged_kubelet),
+            ("snapshot", snapshot_is_copied_off_its_host),
+            ("kill", resumed_apply_is_killed),
+            ("lost machine", machine_is_lost_after_the_first_node_and_replaced),
+            ("budget", budget_delays_the_rest_of_the_upgrade),
+            ("rollback", cluster_is_rebuilt_with_the_old_version),
+            ("one apply", one_edit_and_one_apply_upgrade_everything),
+        ],
+    );
 }
