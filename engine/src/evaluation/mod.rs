@@ -4,8 +4,8 @@
 //! dependency order, each with its own [`InstanceHandler`]. During apply, individual nodes are
 //! re-evaluated.
 //!
-//! Each stage evaluates the configuration again. That takes linear time, and a cache would leak
-//! values from one stage into another.
+//! Each stage visits the whole configuration again, but evaluates only the expressions whose
+//! operands have changed since the stage before it. `reuse` explains why that is safe.
 //!
 //! References determine the order of work, so module authors do not number their steps. They are
 //! recorded during evaluation, so that `x[each.key]` depends on one instance although the syntax
@@ -16,6 +16,7 @@ pub mod console;
 mod expansion;
 mod import;
 mod locations;
+mod reuse;
 mod scope;
 mod tables;
 pub mod validate;
@@ -35,6 +36,7 @@ use crate::eval::evaluate;
 use crate::provider::Registry;
 use crate::source::Span;
 use crate::value::{Text, Type, UnknownCause, Value};
+use reuse::{Comparison, EarlierResults};
 use value_budget::{Refusal, ValueBudget};
 
 pub use body::Configured;
@@ -107,6 +109,7 @@ pub struct Evaluator<'a> {
     pub tables: Tables,
     /// Nodes whose errors are ignored, because the plan does not cover them.
     pub(crate) errors_ignored: Option<Vec<bool>>,
+    earlier: Option<EarlierResults<'a>>,
     budget: ValueBudget,
     mode: EvalMode,
     /// The block of each block node.
@@ -131,6 +134,7 @@ impl<'a> Evaluator<'a> {
             graph,
             tables: Tables::new(graph),
             errors_ignored: None,
+            earlier: None,
             budget: ValueBudget::default(),
             mode,
             blocks: graph.nodes.iter().map(block).collect(),
@@ -139,7 +143,15 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Creates an evaluator that reuses the results of an earlier evaluation.
+    /// Lets [`Evaluator::run`] skip the expressions whose operands are the same as in `earlier`.
+    /// Those tables must come from the same inputs, and neither evaluation may be in
+    /// [`EvalMode::Types`], which has placeholders in place of instances.
+    pub(crate) fn reusing(self, earlier: Option<&'a Tables>) -> Self {
+        let earlier = earlier.map(|tables| EarlierResults::new(self.graph, tables));
+        Evaluator { earlier, ..self }
+    }
+
+    /// Creates an evaluator that continues from the results of a finished evaluation.
     pub(crate) fn resume(inputs: &'a Inputs, graph: &'a ConfigGraph, tables: Tables) -> Self {
         Evaluator { tables, ..Evaluator::new(inputs, graph, EvalMode::Strict) }
     }
@@ -165,6 +177,11 @@ impl<'a> Evaluator<'a> {
                     _ => self.visit_value(node, module, diagnostics),
                 }
             }
+            if let Some(earlier) = &mut self.earlier
+                && earlier.compare(node, &self.tables) == Comparison::OtherModules
+            {
+                self.earlier = None;
+            }
         }
     }
 
@@ -186,7 +203,14 @@ impl<'a> Evaluator<'a> {
         diagnostics: &mut Diagnostics,
     ) {
         let mut problems = Diagnostics::default();
-        let (value, deps) = self.value_of(node, module, &mut problems);
+        let reused = self.earlier.as_ref().and_then(|earlier| earlier.value(node, module));
+        let (value, deps) = match reused {
+            Some((value, deps)) => (Ok(value), deps),
+            None => self.value_of(node, module, &mut problems),
+        };
+        if !problems.is_empty() {
+            self.tables.mark_diagnostics(node);
+        }
         let value = value.and_then(|value| self.within_budget(node, value, &mut problems));
         if value.is_err() {
             self.tables.mark_erroneous(NodeRef::Value(node, module));
@@ -202,10 +226,11 @@ impl<'a> Evaluator<'a> {
         value: Value,
         diagnostics: &mut Diagnostics,
     ) -> Result<Value, Reported> {
-        match self.budget.take(&value) {
-            Ok(()) => Ok(value),
-            Err(Refusal::AlreadyReported) => Ok(Value::unknown(Type::Any)),
-            Err(Refusal::Exceeded(mut problem)) => {
+        let Err(refusal) = self.budget.take(&value) else { return Ok(value) };
+        self.tables.mark_diagnostics(node);
+        match refusal {
+            Refusal::AlreadyReported => Ok(Value::unknown(Type::Any)),
+            Refusal::Exceeded(mut problem) => {
                 let what = &self.graph.nodes[node];
                 problem.detail = format!("The value of {what} is too large. {}", problem.detail);
                 problem.span = crate::config_graph::span_of(&self.inputs.config, what);
@@ -308,8 +333,7 @@ impl<'a> Evaluator<'a> {
         let node = place.node;
         let Some(block) = self.blocks[node] else { return };
         let mut problems = Diagnostics::default();
-        let (configured, mut deps) = self.configure(place, &mut problems);
-        deps.extend_from_slice(expansion_deps);
+        let (configured, deps) = self.configure_or_reuse(place, expansion_deps, &mut problems);
         let decided = configured.and_then(|configured| {
             let pending = self.tables.any_pending(&deps);
             let instance = InstanceAt { addr, place, block, pending, import_id };
@@ -327,6 +351,40 @@ impl<'a> Evaluator<'a> {
         }
         let (value, pending) = decided.unwrap_or_else(|_| (Value::unknown(Type::Any), true));
         self.tables.set_instance(place, value, pending, deps);
+    }
+
+    /// Returns the configuration of an instance, and all that the instance refers to.
+    fn configure_or_reuse(
+        &mut self,
+        place: InstanceRef,
+        expansion_deps: &[NodeRef],
+        diagnostics: &mut Diagnostics,
+    ) -> (Result<Configured, Reported>, Vec<NodeRef>) {
+        let reused = self.earlier.as_ref().and_then(|earlier| earlier.configured(place));
+        if let Some((configured, deps)) = reused {
+            self.places[place.node].get_or_init(|| configured.places.clone());
+            self.keep_for_reuse(place, &configured);
+            return (Ok(configured), deps);
+        }
+        let mut problems = Diagnostics::default();
+        let (configured, mut deps) = self.evaluate_body(place, &mut problems);
+        deps.extend_from_slice(expansion_deps);
+        if !problems.is_empty() {
+            self.tables.mark_diagnostics(place.node);
+        }
+        if let Ok(configured) = &configured {
+            self.keep_for_reuse(place, configured);
+        }
+        self.report(place.node, problems, diagnostics);
+        (configured, deps)
+    }
+
+    /// Only the waves are lenient, and only their results are reused. Keeping those of the planner
+    /// would add 8% to the memory of a large plan.
+    fn keep_for_reuse(&mut self, place: InstanceRef, configured: &Configured) {
+        if self.mode == EvalMode::Lenient {
+            self.tables.set_configured(place, configured.clone());
+        }
     }
 
     /// Returns false if a different error was already reported for the same argument of a built-in
@@ -361,6 +419,17 @@ impl<'a> Evaluator<'a> {
     /// Evaluates the configuration of one instance.
     pub(crate) fn configure(
         &self,
+        place: InstanceRef,
+        diagnostics: &mut Diagnostics,
+    ) -> (Result<Configured, Reported>, Vec<NodeRef>) {
+        let mut problems = Diagnostics::default();
+        let evaluated = self.evaluate_body(place, &mut problems);
+        self.report(place.node, problems, diagnostics);
+        evaluated
+    }
+
+    fn evaluate_body(
+        &self,
         InstanceRef { node, module, index }: InstanceRef,
         diagnostics: &mut Diagnostics,
     ) -> (Result<Configured, Reported>, Vec<NodeRef>) {
@@ -374,12 +443,9 @@ impl<'a> Evaluator<'a> {
         let path = self.graph.nodes[node].module();
         let mut scope = self.scope(path, module);
         scope.each = instances.each[index].clone();
-        let mut problems = Diagnostics::default();
         let places = || Arc::new(Locations::of(&self.inputs.config, path, block));
         let places = self.places[node].get_or_init(places);
-        let configured =
-            body::configure(&self.inputs.registry, block, places, &scope, &mut problems);
-        self.report(node, problems, diagnostics);
+        let configured = body::configure(&self.inputs.registry, block, places, &scope, diagnostics);
         (configured, scope.into_deps())
     }
 }

@@ -1,9 +1,10 @@
 //! The results of an evaluation: values by node and module instance, instances by block.
 
-use std::cell::OnceCell;
+use std::sync::OnceLock;
 
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
+use super::Configured;
 use crate::addr::{Key, ModuleInstance, ModulePath};
 use crate::config_graph::ConfigGraph;
 use crate::value::{Text, Type, Value};
@@ -92,7 +93,7 @@ pub struct Expansion {
 }
 
 /// An instance of a module.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ModuleAt {
     /// The module instance address.
     pub addr: ModuleInstance,
@@ -105,7 +106,7 @@ pub struct ModuleAt {
 }
 
 /// The instances of one module call within one instance of the calling module.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Children {
     /// The repetition of the call.
     pub shape: Shape,
@@ -136,10 +137,12 @@ pub struct Instances {
     pub each: Vec<Option<Each>>,
     /// The values that other expressions see.
     pub values: Vec<Value>,
+    /// The evaluated attributes of each instance, for a later evaluation to reuse.
+    configured: Vec<Option<Configured>>,
     deps: Vec<Vec<NodeRef>>,
     by_key: HashMap<Key, usize>,
     pending: Vec<bool>,
-    whole: OnceCell<Value>,
+    whole: OnceLock<Value>,
 }
 
 impl Instances {
@@ -154,9 +157,10 @@ impl Instances {
             keys,
             each,
             values: vec![Value::unknown(Type::Any); count],
+            configured: vec![None; count],
             deps: vec![Vec::new(); count],
             pending: vec![false; count],
-            whole: OnceCell::new(),
+            whole: OnceLock::new(),
         }
     }
 
@@ -168,6 +172,11 @@ impl Instances {
     /// Returns all instances as one value. The result is cached.
     pub fn whole(&self) -> Value {
         self.whole.get_or_init(|| self.gather()).clone()
+    }
+
+    /// Returns all that an expression can learn about the instances.
+    fn visible_parts(&self) -> (Shape, &[Option<Key>], &[Value]) {
+        (self.shape, &self.keys, &self.values)
     }
 
     fn gather(&self) -> Value {
@@ -198,6 +207,8 @@ pub struct Tables {
     blocks: Vec<Vec<Option<Instances>>>,
     /// The results that are unknown only because of an error that was already reported.
     erroneous: HashSet<NodeRef>,
+    /// The nodes whose expressions gave an error or a warning, whether or not it was reported.
+    with_diagnostics: HashSet<usize>,
 }
 
 impl Tables {
@@ -213,6 +224,7 @@ impl Tables {
             value_pending: vec![Vec::new(); count],
             blocks: vec![Vec::new(); count],
             erroneous: HashSet::default(),
+            with_diagnostics: HashSet::default(),
         }
     }
 
@@ -291,6 +303,16 @@ impl Tables {
         }
     }
 
+    pub(super) fn set_configured(&mut self, place: InstanceRef, configured: Configured) {
+        let Some(Some(instances)) = self.blocks[place.node].get_mut(place.module) else { return };
+        instances.configured[place.index] = Some(configured);
+    }
+
+    /// Returns the evaluated attributes of an instance, unless they had an error.
+    pub(super) fn configured(&self, place: InstanceRef) -> Option<&Configured> {
+        self.instances(place.node, place.module)?.configured.get(place.index)?.as_ref()
+    }
+
     pub(super) fn set_instance(
         &mut self,
         place: InstanceRef,
@@ -305,7 +327,7 @@ impl Tables {
         instances.values[place.index] = value;
         instances.pending[place.index] = pending;
         instances.deps[place.index] = deps;
-        instances.whole = OnceCell::new();
+        instances.whole = OnceLock::new();
     }
 
     /// Replaces the value that other expressions see for an instance, after it was applied.
@@ -313,7 +335,7 @@ impl Tables {
         let Some(Some(instances)) = self.blocks[place.node].get_mut(place.module) else { return };
         instances.values[place.index] = value;
         instances.pending[place.index] = false;
-        instances.whole = OnceCell::new();
+        instances.whole = OnceLock::new();
     }
 
     /// Returns the value of a variable, local or output.
@@ -351,6 +373,27 @@ impl Tables {
     ) -> impl Iterator<Item = InstanceRef> + use<> {
         let count = self.instances(node, module).map_or(0, |instances| instances.values.len());
         (0..count).map(move |index| InstanceRef { node, module, index })
+    }
+
+    /// Returns true if other expressions see the same values of a node in both tables.
+    pub(super) fn has_same_values(&self, other: &Tables, node: usize) -> bool {
+        let ours = self.blocks[node].iter().flatten().map(Instances::visible_parts);
+        let theirs = other.blocks[node].iter().flatten().map(Instances::visible_parts);
+        self.values[node] == other.values[node] && ours.eq(theirs)
+    }
+
+    /// Returns true if a module has the same instances in both tables.
+    pub(super) fn has_same_modules(&self, other: &Tables, path: &ModulePath) -> bool {
+        self.instances_of(path) == other.instances_of(path)
+            && self.children.get(path) == other.children.get(path)
+    }
+
+    pub(super) fn mark_diagnostics(&mut self, node: usize) {
+        self.with_diagnostics.insert(node);
+    }
+
+    pub(super) fn has_diagnostics(&self, node: usize) -> bool {
+        self.with_diagnostics.contains(&node)
     }
 
     /// Marks `dep` as unknown because of an error that was already reported.

@@ -135,6 +135,7 @@ impl<'a> Waves<'a> {
             let (reconnected_state, _) = reconnected(&self.prior.state, &machines);
             let state = &*reconnected_state;
             let mut desired = Desired::find(inputs, config_graph, state, observed, options);
+            observed.evaluation = Some(desired.tables.clone());
             let mut renamed = renamed(state, &desired.objects, &inputs.registry);
             // A `removed` block says that the module has no successor.
             renamed.retain(|_, from| !removed.contains(from));

@@ -4,6 +4,7 @@ pub mod clock_skew;
 pub mod returned_host;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use clock_skew::ClockSkew;
 use returned_host::ReturnedHost;
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::InstanceAddr;
 use crate::advice::help;
 use crate::diag::Diagnostic;
+use crate::evaluation::Tables;
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
 use crate::provider::{Registry, Seen};
 use crate::quorum::{ObservedMember, host_address};
@@ -65,6 +67,10 @@ pub struct Observed {
     /// True if no host was read, and everything is derived from the state.
     #[serde(skip)]
     pub is_assumed: bool,
+    /// The results of the last wave's evaluation of the configuration. They only save time: a plan
+    /// is the same without them, as when a saved plan is made again.
+    #[serde(skip)]
+    pub evaluation: Option<Arc<Tables>>,
     /// Hosts that could not be read.
     #[serde(with = "pairs")]
     pub failed: BTreeMap<Host, WorldError>,

@@ -1,6 +1,7 @@
 //! Determines the desired objects of a configuration before all data sources have been read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use super::{Extent, ImportedObject, PlanOptions, Targeting};
 use crate::addr::{InstanceAddr, Mode};
@@ -22,7 +23,7 @@ pub(crate) struct Desired {
     pub data: BTreeMap<InstanceAddr, Configured>,
     /// The addresses of instances by their nodes. Only a partial plan needs them.
     pub places: BTreeMap<NodeRef, InstanceAddr>,
-    pub tables: Tables,
+    pub tables: Arc<Tables>,
 }
 
 struct Collector<'a> {
@@ -125,18 +126,19 @@ impl Desired {
         observed: &Observed,
         options: &PlanOptions,
     ) -> Desired {
-        let mut evaluator = Evaluator::new(inputs, config_graph, EvalMode::Lenient);
+        let mut evaluator = Evaluator::new(inputs, config_graph, EvalMode::Lenient)
+            .reusing(observed.evaluation.as_deref());
         let desired = Desired {
             objects: BTreeMap::new(),
             imports: BTreeMap::new(),
             data: BTreeMap::new(),
             places: BTreeMap::new(),
-            tables: evaluator.tables.clone(),
+            tables: Arc::new(evaluator.tables.clone()),
         };
         let is_partial = options.extent != Extent::All || !observed.failed.is_empty();
         let mut collector = Collector { state, observed, inputs, options, desired, is_partial };
         evaluator.run(&mut collector, &mut Diagnostics::default());
-        Desired { tables: evaluator.tables, ..collector.desired }
+        Desired { tables: Arc::new(evaluator.tables), ..collector.desired }
     }
 
     /// Removes the objects that a plan does not cover.

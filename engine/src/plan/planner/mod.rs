@@ -1,7 +1,4 @@
 //! Creates a plan from the configuration, the state and the observations. Planning is pure.
-//!
-//! Each stage evaluates the configuration again. That takes linear time, and a cache would leak
-//! values from one stage into another.
 
 mod change;
 pub(crate) mod clocks;
@@ -338,7 +335,8 @@ impl<'a> Planner<'a> {
         reconnected: &BTreeSet<InstanceAddr>,
         diagnostics: &mut Diagnostics,
     ) -> Result<Tables, Reported> {
-        let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict);
+        let mut evaluator = Evaluator::new(self.inputs, self.config_graph, EvalMode::Strict)
+            .reusing(self.observed.evaluation.as_deref());
         evaluator.errors_ignored = self.targeting.out_of_scope();
         if self.options.goal != Goal::Destroy {
             // This comes first, because the members' objects would only report files in their way.
