@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::str::FromStr;
+use std::sync::LazyLock;
 
 use regex::Regex;
 use serde::{Deserialize, Serialize};
@@ -12,6 +13,10 @@ pub(crate) const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-pl
 /// A key without its prefix, or a value. (kubernetes.io: "Labels and Selectors")
 const NAME: &str = "[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?";
 const DNS_LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
+
+/// `KEY` or `KEY=VALUE`. Each plan parses the taints of every node several times.
+static KEY_AND_VALUE: LazyLock<Result<Regex, regex::Error>> =
+    LazyLock::new(|| Regex::new(&format!(r"^({DNS_LABEL}(\.{DNS_LABEL})*/)?{NAME}(=({NAME})?)?$")));
 
 /// What a taint does to the pods that do not tolerate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,8 +65,7 @@ impl FromStr for Taint {
         };
         let (pair, effect) = text.split_once(':').ok_or_else(invalid)?;
         let effect = Effect::deserialize(json!(effect)).map_err(|_| invalid())?;
-        let pattern = format!(r"^({DNS_LABEL}(\.{DNS_LABEL})*/)?{NAME}(=({NAME})?)?$");
-        if !Regex::new(&pattern).is_ok_and(|regex| regex.is_match(pair)) {
+        if !KEY_AND_VALUE.as_ref().is_ok_and(|regex| regex.is_match(pair)) {
             return Err(invalid());
         }
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
