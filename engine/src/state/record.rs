@@ -1,6 +1,7 @@
 //! Attributes as stored in the state, without unknown values or plaintext secrets.
 
-use std::sync::Arc;
+use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -33,6 +34,27 @@ pub struct SealedSecret {
     salt: String,
     digest: String,
     sealed: String,
+    #[serde(skip)]
+    comparisons: Comparisons,
+}
+
+/// The values that have been compared with a secret, and whether they matched. The digest is slow
+/// on purpose, and each stage of a plan makes the same comparison. Clones share the results.
+#[derive(Clone, Default)]
+struct Comparisons(Arc<Mutex<Vec<(Value, bool)>>>);
+
+/// The comparisons are no part of the state.
+impl PartialEq for Comparisons {
+    fn eq(&self, _: &Comparisons) -> bool {
+        true
+    }
+}
+
+/// The values are secrets.
+impl fmt::Debug for Comparisons {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Comparisons").finish_non_exhaustive()
+    }
 }
 
 /// Why a value cannot be stored.
@@ -193,12 +215,19 @@ impl SealedSecret {
             salt: STANDARD.encode(salt),
             digest: STANDARD.encode(digest(&bytes, &salt)),
             sealed,
+            comparisons: Comparisons::default(),
         })
     }
 
     fn matches(&self, value: &Value) -> bool {
+        let mut comparisons = self.comparisons.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, is_match)) = comparisons.iter().find(|(compared, _)| compared == value) {
+            return *is_match;
+        }
         let salt = STANDARD.decode(&self.salt).unwrap_or_default();
-        STANDARD.encode(digest(&bytes_of(value), &salt)) == self.digest
+        let is_match = STANDARD.encode(digest(&bytes_of(value), &salt)) == self.digest;
+        comparisons.push((value.clone(), is_match));
+        is_match
     }
 
     fn put_into(&self, value: Value, ty: &Type, like: Option<&Value>) -> Value {
