@@ -90,7 +90,8 @@ impl Value {
 
     /// Creates an object.
     pub fn object<K: Into<Text>>(attrs: impl IntoIterator<Item = (K, Value)>) -> Value {
-        Value::Object(Arc::new(attrs.into_iter().map(|(key, value)| (key.into(), value)).collect()))
+        let attrs = attrs.into_iter().map(|(key, value)| (key.into(), value)).collect();
+        Value::Object(Arc::new(by_key(attrs)))
     }
 
     /// Creates a tuple.
@@ -106,7 +107,7 @@ impl Value {
     /// A map of elements that all have type `elem`.
     pub fn map<K: Into<Text>>(elem: Type, items: impl IntoIterator<Item = (K, Value)>) -> Value {
         let items = items.into_iter().map(|(key, value)| (key.into(), value)).collect();
-        Value::Map(Arc::new(Mapping { elem, items }))
+        Value::Map(Arc::new(Mapping { elem, items: by_key(items) }))
     }
 
     /// Marks the value as sensitive.
@@ -262,6 +263,12 @@ impl Value {
             other => Ok(other.clone()),
         }
     }
+}
+
+/// Collects entries into a map. This is not generic, because the standard library compiles its own
+/// copy of a sort for each type of iterator that is collected into a `BTreeMap`.
+fn by_key(entries: Vec<(Text, Value)>) -> BTreeMap<Text, Value> {
+    entries.into_iter().collect()
 }
 
 /// Normalizes a string to NFC, with a fast path for strings that already are.
