@@ -14,6 +14,7 @@
 
 mod adopted;
 mod apply;
+mod bootstrapped;
 mod coverage;
 mod desired;
 mod events;

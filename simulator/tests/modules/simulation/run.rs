@@ -18,9 +18,9 @@ use super::in_effect::{SNAPSHOT_SERVICE, SNAPSHOT_TIMER};
 use super::invariants::binary_of;
 use super::outages::Disk;
 use super::script::Act;
-use crate::Bench;
 use crate::cluster::{facts, healthy_host, simulated};
 use crate::sent_certificates::SentCertificate;
+use crate::{Bench, NOW};
 
 /// The number of hosts that can have a member.
 pub(super) const HOSTS: usize = 7;
@@ -113,13 +113,28 @@ pub(super) type StateFiles = Vec<(OsString, Vec<u8>)>;
 impl Run {
     /// Creates the hosts and an initial configuration, without applying it.
     pub fn new(count: usize, is_systemd: bool, release: usize, trace: SharedTrace) -> Run {
+        Run::on_empty_hosts(Desired::new(count, is_systemd, release), trace)
+    }
+
+    /// Creates the hosts, without applying the configuration.
+    pub fn on_empty_hosts(desired: Desired, trace: SharedTrace) -> Run {
         let (fakes, simulation) = simulated();
-        let hosts = (0..MACHINES).map(|host| install_host(&fakes, &format!("h{host}"))).collect();
+        (0..MACHINES).for_each(|host| drop(install_host(&fakes, &format!("h{host}"))));
+        simulation.set_time(NOW);
+        Run::on_hosts(fakes, simulation, desired, trace)
+    }
+
+    /// Starts with an empty state on existing hosts.
+    pub fn on_hosts(
+        fakes: Fakes,
+        simulation: Arc<Simulation>,
+        desired: Desired,
+        trace: SharedTrace,
+    ) -> Run {
+        let hosts = (0..MACHINES).map(|host| fakes.host(&format!("h{host}"))).collect();
         let mut bench = Bench::with(fake_hosts(fakes.clone()));
         bench.sent_certificates = Some(Arc::default());
         bench.latency.pause = Duration::from_secs(4);
-        simulation.set_time(bench.env.now);
-        let desired = Desired::new(count, is_systemd, release);
         let (abandoned, applied, clusters, snapshots) = (BTreeSet::new(), None, 1, 0);
         let run = Run {
             bench,
@@ -146,7 +161,8 @@ impl Run {
             ahead: 0,
             trace,
         };
-        let release = RELEASES[release];
+        let Desired { members, is_systemd, release, .. } = &run.desired;
+        let (count, release) = (members.len(), RELEASES[*release]);
         run.log(format!("{count} members, systemd: {is_systemd}, etcd {release}"));
         run
     }

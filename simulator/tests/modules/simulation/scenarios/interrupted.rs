@@ -8,8 +8,7 @@ use super::*;
 async fn half_replaced_member_can_be_removed() {
     for seconds in [4, 7, 10, 13, 20] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(5, true, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(5, true, 0), trace.clone()).await;
         let replace = ["module.etcd.etcd_service.member[\"m0\"]".parse().unwrap()].into();
         let options = PlanOptions { replace, ..PlanOptions::default() };
         run.apply(options, Duration::from_secs(seconds)).await.unwrap();
@@ -24,8 +23,7 @@ async fn half_replaced_member_can_be_removed() {
 async fn half_renamed_member_can_be_removed() {
     for seconds in [4, 7, 10, 13] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 0), trace.clone()).await;
         run.desired.members.remove("m1");
         run.desired.members.insert("other".to_owned(), placement(1));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -41,8 +39,7 @@ async fn half_renamed_member_can_be_removed() {
 async fn already_moved_members_are_not_replaced_again() {
     for seconds in [4, 7, 10, 13, 20] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, true, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, true, 0), trace.clone()).await;
         run.desired.data_dir = 1;
         let before = run.simulation.running();
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -59,8 +56,7 @@ async fn already_moved_members_are_not_replaced_again() {
 async fn a_member_that_was_half_moved_is_found() {
     for milliseconds in [4_000, 7_000, 10_000, 13_000] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 1, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 1), trace.clone()).await;
         run.desired.members.insert("m1".to_owned(), (1, "10.1.0.11".to_owned()));
         let time_limit = Duration::from_millis(milliseconds);
         run.apply(PlanOptions::default(), time_limit).await.unwrap();
@@ -76,8 +72,7 @@ async fn a_member_that_was_half_moved_is_found() {
 async fn a_member_that_was_half_renamed_can_move() {
     for seconds in [4, 7, 10, 13] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 2), trace.clone()).await;
         run.desired.members.remove("m1");
         run.desired.members.insert("other".to_owned(), placement(1));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -94,8 +89,7 @@ async fn a_member_that_was_half_renamed_can_move() {
 async fn another_member_joins_one_that_was_half_renamed() {
     for seconds in [4, 7, 10, 13] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(1, true, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(1, true, 2), trace.clone()).await;
         let previous = run.desired.clone();
         run.desired.members = [("other".to_owned(), placement(0))].into();
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -111,8 +105,7 @@ async fn another_member_joins_one_that_was_half_renamed() {
 async fn a_member_that_was_half_renamed_leaves_when_it_is_destroyed() {
     for seconds in [4, 7, 10, 13] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 1, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 1), trace.clone()).await;
         run.desired.members.remove("m1");
         run.desired.members.insert("other".to_owned(), placement(1));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -376,8 +369,7 @@ async fn learner_gets_a_deleted_data_directory_back() {
 async fn renewal_replaces_the_certificate_of_an_interrupted_rename() {
     for seconds in (4..20).step_by(2) {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 0), trace.clone()).await;
         run.desired.members.remove("m2");
         run.desired.members.insert("m2x".to_owned(), placement(2));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -415,8 +407,8 @@ async fn members_dropped_during_a_blocked_bootstrap_form_no_cluster() {
 async fn move_to_a_host_that_is_cut_off_can_be_reverted() {
     for is_systemd in [true, false] {
         for steps in (1..).step_by(5) {
-            let mut run = Run::new(3, is_systemd, 0, SharedTrace::default());
-            run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+            let mut run =
+                Run::bootstrapped(Desired::new(3, is_systemd, 0), SharedTrace::default()).await;
             reinstall(&mut run, 1);
             run.desired.members.insert("m1".to_owned(), placement(4));
             run.hosts[4].fault(steps, HostFault::Drop);
@@ -487,8 +479,7 @@ async fn advice_ends_a_failed_downgrade_beside_a_reinstalled_host() {
         [(1, "Configure etcd 3.7.4 without a package"), (2, "Another change is unfinished")]
     {
         let trace = SharedTrace::default();
-        let mut run = Run::new(5, true, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(5, true, 2), trace.clone()).await;
         reinstall(&mut run, 2);
         run.desired.release = 1;
         run.desired.layout = Layout::Package;

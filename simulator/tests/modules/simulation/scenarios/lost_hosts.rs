@@ -44,10 +44,9 @@ fn active_units(run: &Run, host: usize) -> Vec<&'static str> {
 
 /// Creates a cluster of three members.
 async fn created(is_systemd: bool, optional: OptionalInputs) -> Run {
-    let mut run = Run::new(3, is_systemd, 0, SharedTrace::default());
+    let desired = Desired { optional, ..Desired::new(3, is_systemd, 0) };
+    let mut run = Run::bootstrapped(desired, SharedTrace::default()).await;
     run.wipes_lost_hosts = false;
-    run.desired.optional = optional;
-    apply_once(&mut run).await.unwrap();
     run
 }
 

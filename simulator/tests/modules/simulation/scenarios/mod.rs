@@ -90,11 +90,9 @@ async fn scenario_from(
     scenario: fn(&mut Run) -> ScenarioFuture<'_>,
 ) {
     let trace = SharedTrace::default();
-    let mut run = Run::new(members, false, 0, trace.clone());
-    edit(&mut run.desired);
-    run.desired.control_planes.clone().for_each(|host| run.start_kubelet(host));
-    let created = run.apply(PlanOptions::default(), FOREVER).await.unwrap();
-    assert_eq!(created.status, ApplyStatus::Complete, "{}", trace.lock().unwrap().text);
+    let mut desired = Desired::new(members, false, 0);
+    edit(&mut desired);
+    let mut run = Run::bootstrapped(desired, trace.clone()).await;
     let outcome = scenario(&mut run).await;
     assert_eq!(outcome, Ok(()), "{}", trace.lock().unwrap().text);
 }
@@ -186,8 +184,7 @@ async fn member_does_not_join_with_older_etcd() {
 async fn member_joins_while_learner_exists() {
     for promotions in [0, 1] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(5, true, 1, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(5, true, 1), trace.clone()).await;
         reinstall(&mut run, 0);
         reinstall(&mut run, 4);
         run.simulation.limit_promotions(Some(promotions));
@@ -251,8 +248,7 @@ async fn member_joins_peer_whose_configured_name_differs() {
 #[tokio::test(start_paused = true)]
 async fn down_member_starts_with_its_previous_version() {
     let trace = SharedTrace::default();
-    let mut run = Run::new(1, true, 0, trace.clone());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(1, true, 0), trace.clone()).await;
     run.desired.change_flag();
     run.begin_outage(0, super::Outage::Crashing);
     assert_eq!(
@@ -362,8 +358,7 @@ async fn removed_member_does_not_count_toward_quorum() {
 async fn learner_changes_address() {
     for seconds in [2, 4, 6, 8, 10, 12, 14] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, true, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, true, 2), trace.clone()).await;
         run.desired.members.insert("m5".to_owned(), placement(5));
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
         run.desired.members.insert("m5".to_owned(), (5, "10.1.0.15".to_owned()));
@@ -393,8 +388,7 @@ async fn member_keeps_id_when_name_and_address_change() {
 async fn stopped_member_cannot_keep_existing_config() {
     for step in [0, 2, 4, 6] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, true, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, true, 0), trace.clone()).await;
         run.snapshots = 1;
         run.hosts[2].fault(step, HostFault::Drop);
         run.restore().await.unwrap();

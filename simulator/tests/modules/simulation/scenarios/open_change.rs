@@ -7,8 +7,7 @@ use super::*;
 
 /// Returns a cluster in which an apply was killed while m1 changed its version and its user.
 async fn interrupted(is_systemd: bool, has_quorum: bool) -> Run {
-    let mut run = Run::new(3, is_systemd, 1, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(3, is_systemd, 1), SharedTrace::default()).await;
     (run.desired.release, run.desired.user) = (2, Some("kv"));
     let (host, only) = (run.hosts[1].clone(), target(&run.desired.addr_of("m1")));
     let file = if is_systemd {

@@ -162,8 +162,7 @@ async fn restore_leaves_out_a_running_minority() {
 #[tokio::test(start_paused = true)]
 async fn restore_refuses_when_excluded_members_return_during_the_prompt() {
     for has_snapshot in [true, false] {
-        let mut run = Run::new(3, true, 0, SharedTrace::default());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, true, 0), SharedTrace::default()).await;
         (1..3).for_each(|host| run.kill_host(host));
         run.simulation.kill("h0");
         let (simulation, hosts) = (run.simulation.clone(), run.hosts.clone());
@@ -187,8 +186,7 @@ async fn host_that_a_restore_left_out_joins_with_its_data_set_aside() {
         [(true, false, "m2"), (false, false, "other"), (true, true, "m2")]
     {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, is_systemd, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, is_systemd, 0), trace.clone()).await;
         if keeps_running {
             stop_sshd(&run, 2)
         } else {
@@ -406,8 +404,7 @@ async fn cluster_is_restored_at_new_addresses() {
 /// The cluster briefly regains quorum after the survivor's database was copied.
 #[tokio::test(start_paused = true)]
 async fn recovery_is_refused_when_a_survivor_accepts_writes_during_the_prompt() {
-    let mut run = Run::new(2, true, 0, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(2, true, 0), SharedTrace::default()).await;
     run.kill_host(1);
     let (simulation, hosts) = (run.simulation.clone(), run.hosts.clone());
     run.before_apply(move || {
@@ -423,8 +420,7 @@ async fn recovery_is_refused_when_a_survivor_accepts_writes_during_the_prompt() 
 
 #[tokio::test(start_paused = true)]
 async fn recovery_is_refused_while_a_learner_may_have_newer_data() {
-    let mut run = Run::new(1, true, 0, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(1, true, 0), SharedTrace::default()).await;
     run.desired.members.insert("m1".to_owned(), placement(1));
     run.simulation.limit_promotions(Some(0));
     run.apply(PlanOptions::default(), FOREVER).await.unwrap();

@@ -76,8 +76,7 @@ async fn all_members_are_replaced_after_a_restore() {
 async fn restore_skips_dead_host_with_either_runtime() {
     for is_systemd in [true, false] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, is_systemd, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, is_systemd, 2), trace.clone()).await;
         run.kill_host(2);
         run.desired.members.remove("m2");
         run.desired.members.insert("other".to_owned(), (2, "10.1.0.12".to_owned()));
@@ -94,8 +93,7 @@ async fn restore_skips_dead_host_with_either_runtime() {
 async fn a_member_that_was_half_renamed_joins_after_a_restore() {
     for seconds in [4, 7, 10, 13] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, false, 0, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, false, 0), trace.clone()).await;
         let placement = run.desired.members.remove("m2").unwrap();
         run.desired.members.insert("other".to_owned(), placement);
         run.apply(PlanOptions::default(), Duration::from_secs(seconds)).await.unwrap();
@@ -128,8 +126,7 @@ async fn restore_works_with_expired_certificates() {
 async fn restore_leaves_no_member_of_old_cluster() {
     for is_systemd in [true, false] {
         let trace = SharedTrace::default();
-        let mut run = Run::new(3, is_systemd, 2, trace.clone());
-        run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+        let mut run = Run::bootstrapped(Desired::new(3, is_systemd, 2), trace.clone()).await;
         run.kill_host(2);
         run.desired.members.remove("m1");
         run.desired.members.insert("m4".to_owned(), placement(4));

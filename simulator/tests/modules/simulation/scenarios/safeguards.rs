@@ -56,8 +56,7 @@ async fn only_a_new_risky_change_of_a_serving_cluster_saves_a_snapshot() {
 
 #[tokio::test(start_paused = true)]
 async fn upgrade_from_3_5_forces_a_raft_snapshot_and_checks_each_v2_store() {
-    let mut run = Run::new(2, true, 0, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(2, true, 0), SharedTrace::default()).await;
     run.desired.release = 1;
     let steps = before(&run, &run.hcl(), Goal::Converge).await;
     let checks = ["m0", "m1"].map(|name| format!("check that {name} has no v2 keys"));
@@ -73,8 +72,7 @@ async fn comparison_ignores_only_members_that_leave_before_any_member_starts() {
         let Op::Call { request, .. } = &steps[0].op else { panic!("{steps:?}") };
         request["change"]["CompareData"]["ignored"].to_string()
     };
-    let mut run = Run::new(3, true, 1, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(3, true, 1), SharedTrace::default()).await;
     run.desired.members.remove("m2");
     assert_eq!(ignored(&run).await, r#"["m2"]"#);
     run.desired.members.insert("m3".into(), placement(3));
@@ -83,8 +81,7 @@ async fn comparison_ignores_only_members_that_leave_before_any_member_starts() {
 
 #[tokio::test(start_paused = true)]
 async fn only_the_first_comparison_excuses_a_member_that_is_down() {
-    let mut run = Run::new(3, true, 1, SharedTrace::default());
-    run.apply(PlanOptions::default(), FOREVER).await.unwrap();
+    let mut run = Run::bootstrapped(Desired::new(3, true, 1), SharedTrace::default()).await;
     run.begin_outage(0, Outage::Stopped);
     run.desired.flag = 1;
     let safeguards = run.bench.plan(&run.hcl()).await.safeguards;
