@@ -81,6 +81,11 @@ impl Fakes {
         copy
     }
 
+    /// Returns the number of steps that all hosts together have run.
+    pub fn steps(&self) -> usize {
+        self.hosts().values().map(|host| host.world().done.len()).sum()
+    }
+
     /// Renames a host.
     pub fn rename(&self, old: &str, new: &str) {
         let mut hosts = self.hosts();

@@ -11,10 +11,10 @@ use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_simulator::API_SERVER;
 use quorate_transport::fake::{Fake, HostFault};
 
-use crate::Bench;
 use crate::cluster::facts;
 use crate::members::{ALL, hcl, running};
 use crate::restore_command::Session;
+use crate::{Bench, sweep};
 
 const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
 const ENCRYPTION: &str = "/etc/kubernetes/encryption.yaml";
@@ -144,7 +144,8 @@ async fn lost_control_plane_is_rebuilt_despite_a_failure_at_any_step() {
     converge(&bench, &TWO).await;
     hosts[1..3].iter().for_each(|host| host.fault(0, HostFault::Unreachable));
     let nodes = [("cp0", 3), ("cp1", 4)];
-    for step in 0.. {
+    let mut reached = 0;
+    for step in sweep::steps(5) {
         hosts[3..].iter().for_each(|host| reinstall(host));
         hosts[3].world().done.clear();
         hosts[3].fault(step, HostFault::Drop);
@@ -157,9 +158,11 @@ async fn lost_control_plane_is_rebuilt_despite_a_failure_at_any_step() {
             assert_eq!(read(host, CA_KEY), key);
         }
         if outcome.unwrap().is_complete() {
-            return assert!(step > 10);
+            break;
         }
+        reached = step;
     }
+    assert!(reached >= 10, "too few runs have failed");
 }
 
 #[tokio::test(start_paused = true)]

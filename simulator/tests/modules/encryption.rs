@@ -8,9 +8,9 @@ use quorate_transport::fake::HostFault;
 
 use crate::control_plane::{add_flag, read};
 use crate::members::running;
-use crate::reconfiguration::{AUDIT, Cluster, assert_contains, config, config_with, is_selected};
+use crate::reconfiguration::{AUDIT, Cluster, assert_contains, config, config_with};
 use crate::restore_command::Session;
-use crate::text;
+use crate::{sweep, text};
 
 const FILE: &str = "/etc/kubernetes/encryption/config.yaml";
 const OWN_FILE: &str = "/etc/kubernetes/pki/keys.yaml";
@@ -112,7 +112,7 @@ async fn each_step_of_a_rotation_takes_effect_or_is_refused_with_the_next_one() 
 async fn rotation_is_resumed_after_a_kill_at_any_step() {
     let mut cluster = encrypted().await;
     let mut old = "old".to_owned();
-    for kill in (0..14).filter(|step| is_selected(*step) || *step == 7) {
+    for kill in (0..14).filter(|step| sweep::is_selected(*step, 9) || *step == 7) {
         let new = format!("key{kill}");
         for keys in [format!("{old} {new}"), format!("{new} {old}"), new.clone()] {
             cluster.pass(60);

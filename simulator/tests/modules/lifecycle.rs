@@ -10,9 +10,9 @@ use quorate_operations::registry;
 use quorate_transport::fake::{Fake, HostFault};
 use tokio::sync::OnceCell;
 
-use crate::Bench;
 use crate::fixture::Fixture;
 use crate::running::single_host;
+use crate::{Bench, sweep};
 
 pub(crate) const HOST: &str = "infra0";
 
@@ -223,7 +223,7 @@ async fn assert_recovers(scenario: Scenario) {
     let (expected, expected_objects) = (host_contents(&host), objects(bench.lock().state()));
     let steps = host.world().done.len();
     let mut tried = 0;
-    let stride = if std::env::var("QUORATE_FAULTS").is_ok_and(|v| v == "all") { 1 } else { 7 };
+    let stride = if sweep::is_exhaustive() { 1 } else { 7 };
     for at in 0..steps {
         for (kind, fault) in
             [HostFault::Fail, HostFault::Drop, HostFault::DiskFull].iter().enumerate()

@@ -58,9 +58,10 @@ mod shared_files;
 mod simulation;
 mod slow_members;
 mod status;
+mod sweep;
 mod upgrade_checks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
@@ -210,9 +211,15 @@ impl Bench {
 
     /// Asserts that `quorate validate` accepts a configuration, as it must if `plan` does.
     fn assert_valid(&self, hcl: &str) {
+        // The result depends only on the text, and many tests start from the same one.
+        static VALID: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+        if VALID.lock().unwrap().contains(hcl) {
+            return;
+        }
         let (mut inputs, mut diagnostics) = (self.inputs(hcl), Diagnostics::default());
         inputs.variables = unknown_variables(&inputs.config).collect();
         assert!(validate(&inputs, &mut diagnostics).is_ok(), "{}", text(&diagnostics));
+        VALID.lock().unwrap().insert(hcl.to_owned());
     }
 
     /// Like `run`, but the apply may fail.

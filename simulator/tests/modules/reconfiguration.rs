@@ -17,7 +17,7 @@ use crate::control_plane::{add_flag, encrypt, encrypt_at, read};
 use crate::fixture::Fixture;
 use crate::members::{ALL, NAMES, hcl};
 use crate::restore_command::Session;
-use crate::{Bench, Planned};
+use crate::{Bench, Planned, sweep};
 
 const POLICY: &str = "/etc/kubernetes/audit/policy.yaml";
 const KUBELET: &str = "/var/lib/kubelet/config.yaml";
@@ -167,11 +167,6 @@ pub(crate) fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }
 
-/// Returns true for the steps at which a test injects a fault. `QUORATE_FAULTS=all` selects all.
-pub(crate) fn is_selected(step: usize) -> bool {
-    step % 9 == 4 || std::env::var("QUORATE_FAULTS").is_ok_and(|faults| faults == "all")
-}
-
 #[tokio::test(start_paused = true)]
 async fn settings_reach_every_node_and_restart_only_what_reads_them() {
     let mut cluster = Cluster::new().await;
@@ -235,7 +230,7 @@ async fn change_is_resumed_after_a_kill_at_any_step() {
     for host in 1..4 {
         let steps = complete.hosts[host].world().done.len();
         assert!(steps > 5);
-        for step in (0..steps).filter(|step| is_selected(*step)) {
+        for step in (0..steps).filter(|step| sweep::is_selected(*step, 9)) {
             let mut cluster = Cluster::new().await;
             let admin_conf = read(&cluster.hosts[2], ADMIN_CONF);
             cluster.hosts[host].fault(step, HostFault::Drop);
@@ -260,7 +255,7 @@ async fn bad_flag_is_rolled_back_after_a_kill_at_any_step_of_the_change_or_its_r
     let complete = Cluster::new().await;
     complete.try_apply(&broken, Goal::Converge).await;
     let steps = complete.hosts[1].world().done.len();
-    for step in (0..steps).filter(|step| is_selected(*step)) {
+    for step in (0..steps).filter(|step| sweep::is_selected(*step, 9)) {
         for is_reverted in [false, true] {
             let mut cluster = Cluster::new().await;
             cluster.hosts[1].fault(step, HostFault::Drop);
@@ -464,7 +459,7 @@ async fn certificates_are_renewed_when_due_and_after_they_have_expired() {
 
 #[tokio::test(start_paused = true)]
 async fn renewal_of_expired_certificates_is_resumed_after_a_kill_at_any_step() {
-    for step in (0..40).filter(|step| is_selected(*step)) {
+    for step in (0..40).filter(|step| sweep::is_selected(*step, 9)) {
         let mut cluster = Cluster::new().await;
         cluster.pass(400 * DAY);
         cluster.hosts[1].fault(step, HostFault::Drop);

@@ -1,16 +1,19 @@
-//! Kills each procedure at every step, and runs it again.
+//! Kills each procedure at the steps that [`sweep`] selects, and runs it again.
 
 use std::time::Duration;
 
+use quorate_simulator::API_SERVER;
 use quorate_transport::fake::{HostFault, ServiceSimulator as _};
 use tokio::time::sleep;
 
 use super::{Cluster, MACHINES, NONE, assert_fails, reboot, restart, with_runtime, without};
+use crate::sweep;
 
-/// A moment in a run: some time after the hosts have run a number of steps.
+/// A moment in a run: some time after the hosts have run the steps of a round trip.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
-    pub steps: usize,
+    /// The number of earlier round trips that have run steps.
+    pub round_trip: usize,
     pub delay: Duration,
 }
 
@@ -22,14 +25,17 @@ impl Cluster {
     }
 
     fn steps(&self) -> usize {
-        self.on_all(|world| world.done.len()).iter().sum()
+        self.fakes.steps()
     }
 
     /// Returns the number of steps at which the run was killed, or `None` if it has ended first.
     pub(super) async fn kill(&self, kill: Kill, run: impl Future) -> Option<usize> {
         let is_due = async {
-            self.until(|| self.steps() >= kill.steps).await;
-            let steps = self.steps();
+            let mut steps = 0;
+            for _ in 0..=kill.round_trip {
+                self.until(|| self.steps() > steps).await;
+                steps = self.steps();
+            }
             sleep(kill.delay).await;
             steps
         };
@@ -56,16 +62,17 @@ impl Cluster {
 /// Kills `run` before the result of each round trip arrives, and in the wait that follows it.
 async fn at_every_step<T>(run: impl AsyncFn(&Cluster) -> T, resume: impl AsyncFn(&Cluster)) {
     for delay in [Duration::ZERO, Duration::from_secs(2)] {
-        let mut kill = Kill { steps: 1, delay };
-        loop {
+        let mut reached = 0;
+        for round_trip in sweep::steps(3) {
             let cluster = Cluster::running().await;
+            let kill = Kill { round_trip, delay };
             let Some(steps) = cluster.kill(kill, run(&cluster)).await else { break };
             println!("{kill:?}");
             resume(&cluster).await;
             cluster.assert_undisturbed();
-            kill.steps = steps + 1;
+            reached = steps;
         }
-        assert!(kill.steps > 3, "too few runs were killed");
+        assert!(reached >= 3, "too few runs were killed");
     }
 }
 
@@ -82,8 +89,11 @@ async fn reboot_covers_each_machine_once() {
 #[tokio::test(start_paused = true)]
 async fn restart_of_components_is_resumed() {
     let run = async |cluster: &Cluster| cluster.roll(restart(&["cp0"])).await.unwrap();
+    let manifest = |cluster: &Cluster| cluster.host("cp0").world().files[API_SERVER].clone();
+    let before = manifest(&Cluster::running().await);
     at_every_step(run, async |cluster: &Cluster| {
         run(cluster).await;
+        assert_ne!(manifest(cluster), before, "the API server has not restarted");
         assert!(!cluster.host("cp0").world().files.keys().any(|path| path.ends_with(".next")));
     })
     .await;
@@ -109,7 +119,7 @@ async fn bad_runtime_change_is_still_rolled_back_and_reaches_no_other_host() {
     };
     at_every_step(run, resume).await;
     // A lost connection also ends a run in the middle of a round trip.
-    for step in 0.. {
+    for step in sweep::steps(3) {
         let cluster = Cluster::running().await;
         cluster.host("cp0").fault(step, HostFault::Drop);
         run(&cluster).await.unwrap_err();
@@ -136,7 +146,7 @@ async fn node_that_stays_after_all_is_uncordoned() {
     for node in ["cp1", "worker0"] {
         let cluster = Cluster::running().await;
         cluster
-            .kill(Kill { steps: 1, delay: Duration::ZERO }, cluster.apply(&without(&[node])))
+            .kill(Kill { round_trip: 0, delay: Duration::ZERO }, cluster.apply(&without(&[node])))
             .await;
         assert_eq!(cluster.cordoned(), [node]);
         cluster.apply(&without(&[])).await.unwrap();

@@ -13,8 +13,8 @@ use quorate_simulator::{API_SERVER, fake_hosts};
 use quorate_transport::fake::HostFault;
 use serde_json::{Value as Json, json};
 use tokio::sync::OnceCell;
-use tokio::time::sleep;
 
+use super::kills::Kill;
 use super::shared::address;
 use super::{Cluster, NONE, assert_fails, reboot};
 use crate::adopt::objects;
@@ -23,7 +23,7 @@ use crate::control_plane::read;
 use crate::fixture::Fixture;
 use crate::latency::Latency;
 use crate::restore_command::Session;
-use crate::{Bench, text};
+use crate::{Bench, sweep, text};
 
 const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
 const POD: &str = "/etc/kubernetes/manifests/etcd.yaml";
@@ -405,48 +405,42 @@ async fn member_that_does_not_start_gets_its_pod_back() {
 #[tokio::test(start_paused = true)]
 async fn conversion_is_resumed_after_a_kill_at_every_step() {
     for delay in [Duration::ZERO, Duration::from_secs(2)] {
-        let mut due = 1;
-        loop {
+        let mut reached = 0;
+        for round_trip in sweep::steps(9) {
             let mut stacked = Stacked::adopted().await;
             stacked.cluster.bench.latency =
                 Latency { pause: Duration::from_secs(2), seed: Some(1) };
             let cluster = &stacked.cluster;
             let hcl = stacked.config(&THREE, "");
-            let killed = async {
-                cluster.until(|| cluster.steps_on_three() >= due).await;
-                sleep(delay).await;
-            };
-            tokio::select! {
-                biased;
-                () = killed => {}
-                _ = cluster.apply(&hcl) => break,
-            }
-            sleep(Duration::from_millis(1)).await;
-            due = cluster.steps_on_three() + 1;
-            println!("killed before step {due}, after {delay:?}");
+            let kill = Kill { round_trip, delay };
+            let Some(steps) = cluster.kill(kill, cluster.apply(&hcl)).await else { break };
+            println!("{kill:?}");
+            reached = steps;
             stacked.converge(&hcl).await;
             stacked.assert_converted(&THREE);
             cluster.assert_kept_serving();
         }
-        assert!(due > 10, "too few runs were killed");
+        assert!(reached >= 10, "too few runs were killed");
     }
 }
 
 #[tokio::test(start_paused = true)]
 async fn conversion_is_resumed_after_a_lost_connection_at_every_step() {
-    for step in 0.. {
+    let mut reached = 0;
+    for step in sweep::steps(5) {
         let stacked = Stacked::adopted().await;
         let hcl = stacked.config(&THREE, "");
         stacked.cluster.host("cp1").fault(step, HostFault::Drop);
         if stacked.cluster.apply(&hcl).await.is_ok() {
-            assert!(step > 10, "too few runs have failed");
             break;
         }
+        reached = step;
         println!("dropped at step {step}");
         stacked.converge(&hcl).await;
         stacked.assert_converted(&THREE);
         stacked.cluster.assert_kept_serving();
     }
+    assert!(reached >= 10, "too few runs have failed");
 }
 
 #[tokio::test(start_paused = true)]

@@ -15,7 +15,7 @@ use crate::control_plane::read;
 use crate::fixture::Fixture;
 use crate::latency::Latency;
 use crate::reconfiguration::assert_contains;
-use crate::text;
+use crate::{sweep, text};
 
 const OLD: &str = "1.34.1";
 const NEW: &str = "1.35.0";
@@ -275,16 +275,17 @@ async fn steps_on(node: &str) -> Vec<Op> {
 
 #[tokio::test(start_paused = true)]
 async fn upgrade_is_resumed_after_a_kill_in_each_round_trip() {
-    let mut kill = Kill { steps: 1, delay: Duration::ZERO };
-    loop {
+    let mut reached = 0;
+    for round_trip in sweep::steps(9) {
+        let kill = Kill { round_trip, delay: Duration::ZERO };
         let mut cluster = Cluster::before_upgrade().await;
         cluster.bench.latency = Latency { pause: Duration::from_secs(2), seed: Some(1) };
         let Some(steps) = cluster.kill(kill, cluster.apply(&at(NEW))).await else { break };
         println!("{kill:?}");
         cluster.resume_upgrade().await;
-        kill.steps = steps + 1;
+        reached = steps;
     }
-    assert!(kill.steps > 100, "too few runs were killed");
+    assert!(reached >= 100, "too few runs were killed");
 }
 
 /// A control plane node has every kind of step that a worker has.
@@ -294,10 +295,11 @@ async fn upgrade_is_resumed_after_each_step_within_a_round_trip() {
     // One backup of a series stands for all.
     let is_backup = |op: &Op| matches!(op, Op::KeepCopy { .. });
     steps.dedup_by(|(_, next), (_, previous)| is_backup(next) && is_backup(previous));
-    for (index, op) in steps {
+    for position in sweep::steps(9) {
+        let Some((index, op)) = steps.get(position) else { break };
         println!("{op}");
         let cluster = Cluster::before_upgrade().await;
-        cluster.host("cp0").fault(index, HostFault::Drop);
+        cluster.host("cp0").fault(*index, HostFault::Drop);
         cluster.apply(&at(NEW)).await.ok();
         assert!(cluster.host("cp0").world().fault.is_none());
         cluster.resume_upgrade().await;

@@ -7,6 +7,7 @@ use super::super::outages::Outage;
 use super::restore_safety::assert_restore_stops_nothing;
 use super::*;
 use crate::restore_command::Session;
+use crate::sweep;
 
 fn records(run: &Run) -> Vec<ClusterRecord> {
     run.bench.lock().state().clusters.clone()
@@ -36,7 +37,7 @@ async fn restore_resumes_after_any_step_and_keeps_later_writes() {
     on_both_runtimes(3, |run| {
         Box::pin(async move {
             let (mut resumed, mut with_writes) = (0, 0);
-            for steps in 0.. {
+            for steps in sweep::steps(2) {
                 run.hosts[0].fault(steps, HostFault::Drop);
                 if run.restore_from(Some(1), FOREVER).await?.status == ApplyStatus::Complete {
                     break;
@@ -54,7 +55,8 @@ async fn restore_resumes_after_any_step_and_keeps_later_writes() {
                 resumed += 1;
                 with_writes += usize::from(served > Some(record.revision));
             }
-            assert!(resumed >= 5 && with_writes > 0, "{resumed} {with_writes}");
+            let expected = if sweep::is_exhaustive() { 5 } else { 2 };
+            assert!(resumed >= expected && with_writes > 0, "{resumed} {with_writes}");
             Ok(())
         })
     })
