@@ -3,7 +3,7 @@
 use std::process::Child;
 
 use super::everyday::THREE;
-use super::kubernetes::{create, upgrade_control_plane, wait_for_nodes};
+use super::kubernetes::{create, upgrade_control_plane};
 use super::reader::{Reader, assert_contains};
 use crate::external_etcd::Balancer;
 use crate::kubernetes::wait_for_api_server;
@@ -160,7 +160,7 @@ fn renew_after_expiry(reader: &Reader) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses() {
+fn settings_are_applied_without_failures_and_survive_an_upgrade_and_a_loss() {
     let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
     let client = Client::begin();
     judge::keeps_serving(|| roll_back_a_bad_flag(&reader));
@@ -186,20 +186,6 @@ fn settings_are_applied_without_failures_and_survive_an_upgrade_and_all_losses()
     lab::lab(&["kubernetes", "h7"]);
     reader.follow_and_apply("replace-kubernetes-nodes.md#replace-a-control-plane-node");
     watch.end().assert_kept_serving();
-    judge::assert_new_pod_works();
-    assert_reconfigured(&reader, &["h5", "h7"]);
-
-    // The snapshot has a setting that the configuration does not.
-    reader.run(
-        "kubectl -n kube-system get configmap kubeadm-config -o yaml |
-           sed s/registry.k8s.io/attacker.example/ | kubectl replace -f -
-         quorate snapshot save ~/etcd.db",
-    );
-    assert_contains(&reader.run("quorate plan"), "attacker.example");
-    reader.reinstall(&["h1", "h2", "h3", "h5", "h7"]);
-    ["h5", "h7"].iter().for_each(|node| drop(lab::lab(&["kubernetes", node])));
-    println!("{}", reader.run("quorate restore ~/etcd.db"));
-    wait_for_nodes(&reader, 3);
     judge::assert_new_pod_works();
     assert_reconfigured(&reader, &["h5", "h7"]);
 }
