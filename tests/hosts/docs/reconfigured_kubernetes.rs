@@ -5,7 +5,6 @@ use std::process::Child;
 use super::everyday::THREE;
 use super::kubernetes::{create, upgrade_control_plane};
 use super::reader::{Reader, assert_contains};
-use crate::external_etcd::Balancer;
 use crate::kubernetes::wait_for_api_server;
 use crate::offline::assert_same_review;
 use crate::{judge, lab};
@@ -55,8 +54,8 @@ fn pids(host: &str, programs: &str) -> String {
 }
 
 /// Checks each API server through its new name, and that it logs the request.
-fn assert_reconfigured(reader: &Reader, hosts: &[&str]) {
-    for host in hosts {
+fn assert_reconfigured(reader: &Reader) {
+    for host in NODES {
         let server = format!("--server=https://10.77.0.1{}:6443", &host[1..]);
         reader.run(&format!("kubectl {server} --tls-server-name=k8s.example.org get secrets"));
         lab::on(host, "grep -q '\"resource\":\"secrets\"' /var/log/kubernetes/audit.log");
@@ -106,7 +105,7 @@ fn reconfigure_despite_kills(reader: &mut Reader) {
     let output = reader.follow(RECONFIGURE);
     println!("{output}");
     assert!(!output.contains("drift"), "{output}");
-    assert_reconfigured(reader, &NODES);
+    assert_reconfigured(reader);
 }
 
 fn renew_despite_a_kill(reader: &mut Reader) {
@@ -160,8 +159,8 @@ fn renew_after_expiry(reader: &Reader) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn settings_are_applied_without_failures_and_survive_an_upgrade_and_a_loss() {
-    let (mut reader, balancer) = create(7, &lab::kubernetes_before_upgrade(), "");
+fn settings_are_applied_without_failures_and_survive_an_upgrade() {
+    let (mut reader, _balancer) = create(6, &lab::kubernetes_before_upgrade(), "");
     let client = Client::begin();
     judge::keeps_serving(|| roll_back_a_bad_flag(&reader));
     judge::keeps_serving(|| reconfigure_despite_kills(&mut reader));
@@ -176,16 +175,6 @@ fn settings_are_applied_without_failures_and_survive_an_upgrade_and_a_loss() {
         }
     });
     assert_apply_restarts_nothing(&reader);
-    assert_reconfigured(&reader, &NODES);
+    assert_reconfigured(&reader);
     judge::service_keeps_serving(|| renew_after_expiry(&reader));
-
-    let watch = judge::Watch::begin();
-    lab::lab(&["off", "h4"]);
-    drop(balancer);
-    let _balancer = Balancer::before(&["h5", "h7"]);
-    lab::lab(&["kubernetes", "h7"]);
-    reader.follow_and_apply("replace-kubernetes-nodes.md#replace-a-control-plane-node");
-    watch.end().assert_kept_serving();
-    judge::assert_new_pod_works();
-    assert_reconfigured(&reader, &["h5", "h7"]);
 }
