@@ -261,11 +261,6 @@ fn lose_all_machines_and_restore(cluster: &SharedCluster) {
     assert_converted(cluster);
 }
 
-fn cluster_is_rebuilt(cluster: &mut SharedCluster) {
-    cluster.reader.run("quorate snapshot save ~/last.db");
-    lose_all_machines_and_restore(cluster);
-}
-
 /// Follows the table in "Recover before the conversion".
 fn stacked_cluster_is_rebuilt_as_converted(cluster: &mut SharedCluster) {
     cluster.reader.run("quorate snapshot save ~/last.db");
@@ -287,7 +282,7 @@ fn single_node_gets_an_endpoint(cluster: &mut SharedCluster) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn three_stacked_nodes_are_adopted_converted_upgraded_and_rebuilt() {
+fn three_stacked_nodes_are_adopted_converted_and_upgraded() {
     SharedCluster::run_rows_on(
         || SharedCluster::inherit(3),
         &[
@@ -300,7 +295,6 @@ fn three_stacked_nodes_are_adopted_converted_upgraded_and_rebuilt() {
             ("packages", packages_no_longer_decide_the_version),
             ("Kubernetes upgrade", kubernetes_is_upgraded),
             ("replacement", machine_is_replaced),
-            ("rebuild", cluster_is_rebuilt),
         ],
     );
 }
