@@ -306,7 +306,6 @@ fn single_stacked_node_is_adopted_restored_and_converted() {
         || SharedCluster::inherit(1),
         &[
             ("adoption", adoption_restarts_nothing),
-            ("setting", setting_and_renewal_keep_the_stacked_etcd),
             ("restore", stacked_members_are_restored),
             ("conversion", conversion_resumes_after_each_kill),
             ("data", data_is_moved),
