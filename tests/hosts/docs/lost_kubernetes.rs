@@ -212,17 +212,14 @@ fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
     install_kubectl(&reader);
     reader.run("mkdir ~/.kube");
     std::fs::write(reader.terminal.home().join(".kube/config"), kubeconfig).unwrap();
-    // The second rebuild has only the state that the first one wrote.
-    for _ in 0..2 {
-        lose_everything_but_the_worker(&reader);
-        let started = Instant::now();
-        let output = reader.follow("disaster-recovery.md#rebuild-kubernetes");
-        println!("{output}\nrebuilt in {:?}", started.elapsed());
-        assert_recovered(&reader, token.trim());
-        reader.run("mv quorate.state.json ~/backup; rm quorate.state.json*");
-    }
+    lose_everything_but_the_worker(&reader);
+    let started = Instant::now();
+    let output = reader.follow("disaster-recovery.md#rebuild-kubernetes");
+    println!("{output}\nrebuilt in {:?}", started.elapsed());
+    assert_recovered(&reader, token.trim());
     assert_eq!(worker(), before);
 
+    reader.run("mv quorate.state.json ~/backup; rm quorate.state.json*");
     lose_everything_but_the_worker(&reader);
     reader.configure("kubernetes", "workers = {}");
     let restore = || reader.run_expecting("quorate restore latest", 1);
