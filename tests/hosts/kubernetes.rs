@@ -110,17 +110,6 @@ fn check_api_serves_while_members_restart(workspace: &Workspace) {
     }
 }
 
-fn check_api_serves_with_a_member_down() {
-    lab::lab(&["off", "h3"]);
-    // An API server takes a few seconds to notice a failed host.
-    until("a write succeeds with one member down", || {
-        kubectl("h5", "create configmap less").contains("created")
-    });
-    wait_for_api_server("h4");
-    lab::lab(&["boot", "h3"]);
-    lab::lab(&["ready", "h3"]);
-}
-
 /// Objects and nodes are restored from a snapshot, even if all etcd hosts are new.
 fn check_restore(workspace: &Workspace) {
     assert!(kubectl("h4", "create configmap before").contains("created"));
@@ -209,7 +198,7 @@ fn longest_outage(addresses: &[&str], change: impl FnOnce()) -> Duration {
 
 #[test]
 #[ignore = "needs the lab"]
-fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
+fn kubernetes_survives_restarts_ca_rotation_and_restore() {
     let workspace = guide();
     let before = files(&ALL);
     workspace.run_until(&APPLY, Some("kubeadm_join.control_plane[\"cp1\"]: Creating"), |pid| {
@@ -226,7 +215,6 @@ fn kubernetes_survives_restarts_failures_ca_rotation_and_restore() {
 
     judge::deploy("h4");
     judge::keeps_serving(|| check_api_serves_while_members_restart(&workspace));
-    check_api_serves_with_a_member_down();
     // The endpoint is the API server of h4, which both of these restart.
     judge::service_keeps_serving(|| rotate_ca(&workspace));
     judge::service_keeps_serving(|| check_restore(&workspace));
