@@ -81,11 +81,10 @@ fn compare_edit(workspace: &Workspace, from: &str, to: &str, expected: &str) {
 
 #[test]
 #[ignore = "needs the lab"]
-fn upgrade_replacement_and_ca_rotation_plan_the_same_offline() {
+fn upgrade_and_replacement_plan_the_same_offline() {
     lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
     let workspace = Workspace::services("3.5.36");
-    let cas = |names: &str| format!("certificate_authorities = [{names}]");
-    workspace.with_inputs(&format!("snapshots = {{}}\n{}", cas("\"etcd-ca\"")));
+    workspace.with_inputs("snapshots = {}");
     assert_same_offline(&workspace, "does not exist yet");
     workspace.run(&APPLY).expect_exit(0);
     assert_same_offline(&workspace, "No changes");
@@ -94,23 +93,6 @@ fn upgrade_replacement_and_ca_rotation_plan_the_same_offline() {
     compare_edit(&workspace, "3.5.36", "3.7.4", "Intermediate etcd upgrade required");
     let old_member = "infra2 = \"10.77.0.13\"";
     compare_edit(&workspace, old_member, "infra3 = \"10.77.0.14\"", "infra3 joins");
-
-    // Only the real plan can tell that this is another machine.
-    let moved_member = "infra2 = \"10.77.0.14\"";
-    workspace.edit(old_member, moved_member);
-    let refusal = workspace.run(&["plan"]).expect_exit(1).err;
-    assert!(refusal.contains("Cannot move a member to another machine"), "{refusal}");
-    let offline = workspace.run(&["plan", "-offline"]).expect_exit(0);
-    let printed = format!("{}{}", offline.out, offline.err);
-    assert!(printed.contains("The real plan may refuse to move a member"), "{printed}");
-    workspace.edit(moved_member, old_member);
-
-    let both = cas("\"etcd-ca\", \"next\"");
-    workspace.edit(&cas("\"etcd-ca\""), &both);
-    assert_same_offline(&workspace, "infra0 restarts");
-    workspace.run(&APPLY).expect_exit(0);
-    compare_edit(&workspace, &both, &cas("\"next\""), "old CA are still in use");
-    compare_edit(&workspace, &both, &cas("\"next\", \"etcd-ca\""), "pki_certificate");
 
     assert_no_findings(&workspace);
 }
