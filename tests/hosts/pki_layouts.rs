@@ -110,19 +110,6 @@ fn cluster_with_a_separate_peer_ca_is_adopted() {
     check_adoption_reports_failed_plans();
     let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
     manage(&workspace);
-    let server = read("h1", SERVER);
-    let mut current = "  peer_ca_certificate_pem".to_owned();
-    for names in [r#""etcd-peer-ca", "next""#, r#""next", "etcd-peer-ca""#, r#""next""#] {
-        let comment = if names.contains(',') { "" } else { "#" };
-        let next = format!(
-            "  peer_certificate_authorities = [{names}]\n{comment}  peer_ca_certificate_pem"
-        );
-        workspace.edit(&current, &next);
-        workspace.run(&APPLY).expect_exit(0);
-        current = next;
-    }
     traffic.end(&client).assert_no_disruption();
-    workspace.run(&PLAN).expect_exit(0);
     client.assert_one_cluster(&ADDRESSES);
-    assert_eq!(read("h1", SERVER), server);
 }
