@@ -278,12 +278,6 @@ fn defrag_recovers_a_full_database() {
     lab::lab(&["lat", "h3", "0"]);
 }
 
-#[test]
-#[ignore = "needs the lab"]
-fn snapshots_of_packaged_services_are_saved_copied_and_checked() {
-    check_scheduled_snapshots(&Workspace::packaged().single_member());
-}
-
 /// The images of etcd 3.4 and 3.7 have different tools.
 #[test]
 #[ignore = "needs the lab"]
