@@ -247,7 +247,7 @@ fn kubespray_is_named_and_its_return_is_noticed_and_undone() {
 }
 
 /// The state is lost, and with it the only copy of the CA key. The members can still be
-/// adopted, and the CA rotated before it expires.
+/// adopted.
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_is_adopted_after_state_loss() {
@@ -272,22 +272,5 @@ fn cluster_is_adopted_after_state_loss() {
     let renewed = "-replace=module.etcd.pki_certificate.member[\"infra0\"]";
     let refused = workspace.run(&["plan", renewed]).expect_exit(1);
     assert!(refused.errors().contains("The CA has no key"), "{}", refused.errors());
-
-    let authorities =
-        |names: &str| format!("  certificate_authorities = [{names}]\n  ca_certificate_pem");
-    let steps = ["\"etcd-ca\", \"next\"", "\"next\", \"etcd-ca\"", "\"next\""].map(authorities);
-    workspace.edit("  ca_certificate_pem", &steps[0]);
-    workspace.run(&APPLY).expect_exit(0);
     traffic.end(&client).assert_no_disruption();
-    // Clients get the new ca.crt before the second step.
-    let client = Client::new();
-    let traffic = Traffic::begin(&client, &ADDRESSES[..3]);
-    workspace.edit(&steps[0], &steps[1]);
-    workspace.run(&APPLY).expect_exit(0);
-    traffic.end(&client).assert_no_disruption();
-    workspace.edit(&steps[1], &steps[2]);
-    workspace.edit("ca_certificate_pem =", "# ca_certificate_pem =");
-    workspace.run(&APPLY).expect_exit(0);
-    workspace.run(&PLAN).expect_exit(0);
-    Client::new().wait_until_healthy();
 }

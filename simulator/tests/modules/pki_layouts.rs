@@ -258,6 +258,30 @@ async fn each_ca_is_rotated_on_its_own_in_three_steps() {
     }
 }
 
+/// As after the loss of a state, which had the only copy of each key.
+#[tokio::test(start_paused = true)]
+async fn adopted_ca_is_rotated_without_its_key() {
+    let cases = [("peer_", "etcd-peer-ca", [PEER, MEMBER]), ("", "etcd-ca", [MEMBER, PEER])];
+    for (prefix, old, [reissued, kept]) in cases {
+        let mut site = Site::new();
+        site.converge(&services(3, PEER_CA), 3).await;
+        let inputs = site.adopt().await;
+        site.converge(&services(3, &inputs), 3).await;
+        let before = [reissued, kept].map(|path| site.read(path));
+
+        let with = |inputs: &str, names: &[&str]| {
+            services(3, &format!("{inputs}\n{prefix}certificate_authorities = {names:?}"))
+        };
+        site.converge(&with(&inputs, &[old, "next"]), 3).await;
+        site.converge(&with(&inputs, &["next", old]), 3).await;
+        let old_certificate = format!("{prefix}ca_certificate_pem");
+        let others = inputs.lines().filter(|line| !line.starts_with(&old_certificate));
+        site.converge(&with(&others.collect::<Vec<_>>().join("\n"), &["next"]), 3).await;
+        assert_ne!(site.read(reissued), before[0]);
+        assert_eq!(site.read(kept), before[1]);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn running_cluster_gets_a_peer_ca_through_a_rotation() {
     let site = Site::new();
