@@ -11,7 +11,8 @@ use super::task::{Task, Work};
 use super::{Coordinator, InFlight};
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::plan::{Action, ReplaceOrder};
+use crate::plan::{Action, Change, PlannedObject, ReplaceOrder};
+use crate::provider::footprint::Footprint;
 use crate::provider::schema::Schema;
 use crate::quorum::MemberChangeKind;
 use crate::state::{Entry, Record, Status, StepProgress, Stored};
@@ -154,6 +155,10 @@ impl Coordinator<'_> {
             Status::Deleting
         } else if action == Action::Create || recorded.is_none() {
             Status::Creating
+        } else if self.is_replaced_elsewhere(index, work) {
+            // The old object has no steps, as on a lost host, so its entry is no longer needed.
+            // With that entry, the next run would take the new files for someone else's.
+            Status::Creating
         } else {
             Status::Updating
         };
@@ -178,6 +183,19 @@ impl Coordinator<'_> {
             cluster_id: self.cluster_joined_by(&self.plan.objects[index].addr),
             ..Stored::new(record, schema.version)
         }))
+    }
+
+    /// Returns true if a replacement creates its object on another host or at another path. A
+    /// member never counts, because its entry records both locations.
+    fn is_replaced_elsewhere(&self, index: usize, work: &Work) -> bool {
+        let PlannedObject { addr, change, .. } = &self.plan.objects[index];
+        let Change::Replace { before, .. } = change else { return false };
+        let Work::Apply { resource, request } = work else { return false };
+        if resource.membership().is_some() {
+            return false;
+        }
+        let footprint = |attrs| Footprint::of(addr, attrs, &self.run.inputs.registry);
+        !footprint(before).contains(&footprint(&request.planned.after))
     }
 
     /// Adds to an object's existing entry what the next run needs if this change is interrupted.

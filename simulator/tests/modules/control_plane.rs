@@ -165,6 +165,25 @@ async fn lost_control_plane_is_rebuilt_despite_a_failure_at_any_step() {
     assert!(reached >= 10, "too few runs have failed");
 }
 
+/// The state must say where an interrupted run has written, or those files block the next run.
+#[tokio::test(start_paused = true)]
+async fn move_from_lost_hosts_is_resumed_after_a_failure_at_any_step() {
+    for step in sweep::steps(5) {
+        let (bench, hosts) = created().await;
+        let key = read(&hosts[1], CA_KEY);
+        hosts[1..3].iter().for_each(|host| host.fault(0, HostFault::Unreachable));
+        let nodes = [("cp0", 3), ("cp1", 4)];
+        hosts[3].fault(step, HostFault::Drop);
+        let (_, outcome) = bench.try_run(&config(&nodes), Goal::Converge, true).await;
+        if outcome.unwrap().is_complete() {
+            return assert!(step > 10, "too few runs have failed");
+        }
+        converge(&bench, &nodes).await;
+        assert_eq!(read(&hosts[3], CA_KEY), key);
+        assert_eq!(read(&hosts[4], CA_KEY), key);
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn host_that_kubeadm_sets_up_after_the_plan_keeps_its_keys() {
     // `kubeadm init` writes the CA first, and the kubelet's kubeconfig later.
