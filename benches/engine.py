@@ -162,7 +162,7 @@ def main():
     parser.add_argument("--only", choices=SHAPES)
     options = parser.parse_args()
     if not GIVEN:
-        subprocess.run(["cargo", "build", "--release", "-q"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "build", "--release", "-q", "-p", "quorate"], cwd=ROOT, check=True)
     quorate = str(pathlib.Path(GIVEN or TARGET / "release" / "quorate").resolve())
     terraform = shutil.which(options.terraform)
     with tempfile.TemporaryDirectory() as work:

@@ -479,7 +479,7 @@ def arguments():
     if unknown := set(given.rows) - set(ROWS):
         parser.error(f"unknown rows: {', '.join(unknown)}")
     if not given.quorate:
-        subprocess.run(["cargo", "build", "--release", "-q"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "build", "--release", "-q", "-p", "quorate"], cwd=ROOT, check=True)
         given.quorate = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "release/quorate"
     return given
 

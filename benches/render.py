@@ -72,7 +72,7 @@ def main():
     args = parser.parse_args()
     given = os.environ.get("QUORATE")
     if not given:
-        subprocess.run(["cargo", "build", "--release", "--quiet"], cwd=ROOT, check=True)
+        subprocess.run(["cargo", "build", "--release", "-q", "-p", "quorate"], cwd=ROOT, check=True)
     for shape in SHAPES:
         for count in map(int, args.sizes.split(",")):
             case(pathlib.Path(given or TARGET / "release" / "quorate").resolve(), shape, count, args.runs)

@@ -22,7 +22,7 @@ get_quorate() {
   if [ -z "${QUORATE_BINARY:-}" ]; then
     echo "Building Quorate. The first build takes a few minutes."
     # Skip the features that only a release needs.
-    (cd "$repository" && cargo build --locked --profile quick --no-default-features \
+    (cd "$repository" && cargo build --package quorate --locked --profile quick --no-default-features \
       --target-dir "${quorate%/quick/quorate}") || die "the build failed."
   fi
   ln -s "$quorate" "$work/bin/quorate"
