@@ -7,8 +7,12 @@ on:
     branches: [main]
   workflow_call:
     inputs:
+      form:
+        description: The form of `./check` to run instead, `all` or `complete`.
+        type: string
+        required: true
       shard:
-        description: A shard of `./check all` to run instead.
+        description: One of its shards.
         type: string
         required: true
 
@@ -34,8 +38,9 @@ jobs:
           conda create -qy -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba=2
           sudo ln -s "$RUNNER_TEMP/mamba/bin/micromamba" /usr/local/bin/
       # The lab needs root. The next step makes the cache readable again, so that it can be saved.
-      - run: sudo --preserve-env=HOME,PATH .ci/run ${SHARD:+./check all "$SHARD"}
+      - run: sudo --preserve-env=HOME,PATH .ci/run ${SHARD:+./check "$FORM" "$SHARD"}
         env:
+          FORM: ${{ inputs.form }}
           SHARD: ${{ inputs.shard }}
       - run: sudo chown -R "$USER" ~/.cache/quorate-lab
         if: always()

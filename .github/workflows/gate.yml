@@ -11,7 +11,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        shard: [code, seeds, integrations, benchmarks, hosts-1, hosts-2, hosts-3, hosts-4, hosts-5, hosts-6, hosts-7, hosts-8]
+        shard: [simulator, etcd, journeys]
     uses: ./.github/workflows/check.yml # zizmor: ignore[self-repository]
     with:
+      form: all
       shard: ${{ matrix.shard }}
