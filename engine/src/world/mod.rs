@@ -10,6 +10,7 @@ mod failure;
 pub(crate) mod holder;
 mod in_effect;
 mod machine;
+mod node_effect;
 mod process_settings;
 mod start;
 pub mod timeout;
@@ -34,6 +35,7 @@ pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
 pub use in_effect::{EffectRequirement, KubeletSetting};
 pub use machine::Machine;
+pub use node_effect::NodeEffect;
 pub use process_settings::ProcessSettings;
 pub use start::StartRequirement;
 
@@ -572,6 +574,9 @@ pub struct Step {
     pub host: Option<Host>,
     /// The operation.
     pub op: Op,
+    /// What it does to a Kubernetes node, unless the kind of operation says so already.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub effects: Vec<NodeEffect>,
 }
 
 /// The operations that steps can perform. There is no other way to change a host.
@@ -879,12 +884,18 @@ impl fmt::Display for Op {
 impl Step {
     /// A step on a host.
     pub fn on(host: &Host, op: Op) -> Step {
-        Step { host: Some(host.clone()), op }
+        Step { host: Some(host.clone()), op, effects: Vec::new() }
     }
 
     /// A step that runs locally.
     pub fn local(op: Op) -> Step {
-        Step { host: None, op }
+        Step { host: None, op, effects: Vec::new() }
+    }
+
+    /// Declares an effect of the step.
+    pub fn with_effect(mut self, effect: NodeEffect) -> Step {
+        self.effects.push(effect);
+        self
     }
 
     /// True if this step is the planned one with its unknown parts filled in.

@@ -7,10 +7,10 @@ use quorate_engine::world::StartRequirement::{self, *};
 use quorate_engine::world::{Host, Op, UnitVerb};
 use serde::{Deserialize, Serialize};
 
+use super::node_programs;
+
 /// The unit of the kubelet.
 pub(crate) const KUBELET: &str = "kubelet.service";
-/// The units of the container runtimes.
-const RUNTIMES: [&str; 2] = ["containerd.service", "crio.service"];
 
 /// The starts that an unmet requirement prevents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ pub(crate) fn starts_kubelet(op: &Op) -> bool {
 
 /// Returns true if an operation starts or restarts a container runtime.
 pub(crate) fn starts_runtime(op: &Op) -> bool {
-    started_unit(op).is_some_and(|unit| RUNTIMES.contains(&unit))
+    started_unit(op).and_then(node_programs::of_unit).is_some_and(node_programs::is_runtime)
 }
 
 fn started_unit(op: &Op) -> Option<&str> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Query, Reply, Step};
+use quorate_engine::world::{Ask, Host, Query, Reply, Step};
 
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
@@ -72,9 +72,7 @@ impl Resource for HostSystemUser {
         let user = User::read(request.proposed)?;
         let mut steps = Vec::new();
         if request.prior.or(request.found).is_none() && !user.host.is_dir() {
-            let what = format!("create the system user and group {}", user.name);
-            let words = [CREATE, &user.name];
-            steps.push(steps::script(&user.host, what, &words, Duration::from_secs(30)));
+            steps.push(create(&user.host, &user.name));
         }
         let replace = place::moved(request.prior, request.proposed);
         Ok(Planned { replace, ..Planned::new(request.proposed.clone(), steps) })
@@ -83,6 +81,12 @@ impl Resource for HostSystemUser {
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
     }
+}
+
+/// Returns the step that creates a user and its group.
+pub(crate) fn create(host: &Host, name: &str) -> Step {
+    let what = format!("create the system user and group {name}");
+    steps::script(host, what, &[CREATE, name], Duration::from_secs(30))
 }
 
 #[cfg(test)]

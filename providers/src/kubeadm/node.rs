@@ -9,9 +9,12 @@ use std::time::Duration;
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
-use quorate_engine::world::{Ask, Content, Expect, Host, Op, Query, Reply, Step, UnitVerb};
+use quorate_engine::world::{
+    Ask, Content, Expect, Host, NodeEffect, Op, Query, Reply, Step, UnitVerb,
+};
 use zeroize::Zeroizing;
 
+use super::component::Component;
 use super::declared_file::secret;
 use super::keys::CA;
 use crate::attrs::typed::attributes;
@@ -37,13 +40,7 @@ pub(super) const API_SERVER: &str = "kube-apiserver";
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 /// Where `quorate restore` moves the manifest to stop the API server, which must then stay stopped.
 pub(super) const STOPPED: &str = "/etc/kubernetes/kube-apiserver.yaml.stopped";
-/// The control plane's static pod manifests.
-const PODS: [&str; 3] = [
-    "manifests/kube-apiserver.yaml",
-    "manifests/kube-controller-manager.yaml",
-    "manifests/kube-scheduler.yaml",
-];
-/// The other files that kubeadm creates on a control plane node with external etcd.
+/// The files that kubeadm creates on a control plane node with external etcd, besides manifests.
 const CONTROL_PLANE_FILES: [&str; 15] = [
     "admin.conf",
     "super-admin.conf",
@@ -139,7 +136,7 @@ impl Options {
                 words.push(flag);
             }
         }
-        command(host, &words)
+        command(host, &words).with_effect(NodeEffect::SetUp)
     }
 }
 
@@ -157,9 +154,7 @@ pub(super) fn enable_kubelet(host: &Host) -> Step {
 
 /// Returns true if a step begins `kubeadm init` or `kubeadm join`, and does not run later phases.
 pub fn sets_up_node(step: &Step) -> bool {
-    let Op::Run { argv, .. } = &step.op else { return false };
-    let words: Vec<&str> = argv.iter().map(String::as_str).collect();
-    matches!(words[..], ["kubeadm", "init" | "join", "--config", ..])
+    step.effects.contains(&NodeEffect::SetUp)
 }
 
 /// Deletes a Node object through the control plane node `via`.
@@ -246,8 +241,12 @@ fn still_empty(host: &Host) -> Step {
 /// Removes a control plane, stopping its pods first.
 pub(super) fn remove_control_plane(host: &Host) -> Vec<Step> {
     let remove = |file: &&str| files::remove(host, &format!("{DIR}/{file}"));
+    let stop = |component: Component| {
+        let effect = NodeEffect::Stop(component.name().to_owned());
+        files::remove(host, &component.manifest()).with_effect(effect)
+    };
     let what = "the API server has exited".to_owned();
-    let mut steps: Vec<Step> = PODS.iter().map(remove).collect();
+    let mut steps = Vec::from(Component::ALL.map(stop));
     // Only the kubelet stops the pods, so it must keep running until the API server has exited.
     steps.push(wait_for_exit(host, &[API_SERVER], what, Duration::from_secs(90)));
     steps.extend(remove_node(host));
@@ -259,7 +258,7 @@ pub(super) fn remove_control_plane(host: &Host) -> Vec<Step> {
 pub(super) fn remove_node(host: &Host) -> Vec<Step> {
     let path = "/var/lib/kubelet/pki".to_owned();
     let what = "kubelet's certificates".to_owned();
-    let stop = unit::unit(host, KUBELET, UnitVerb::Stop);
+    let stop = unit::unit(host, KUBELET, UnitVerb::Stop).with_effect(NodeEffect::Leave);
     let files = NODE_FILES.iter().map(|file| files::remove(host, file));
     let certificates = Step::on(host, Op::RemoveTree { path, what });
     [stop]

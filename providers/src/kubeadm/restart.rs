@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::WaitStatus;
-use quorate_engine::world::{Ask, Host, Look, Op, Reply, Step, WorldError};
+use quorate_engine::world::{Ask, Host, Look, NodeEffect, Op, Reply, Step, WorldError};
 
 use super::api_client::{readiness, readiness_of};
 use super::component::Component;
@@ -67,7 +67,8 @@ pub(super) fn replace_manifest(
     [
         node::command(host, &["cp", "--preserve", source, &next]),
         node::command(host, &["sed", "--in-place", edit, &next]),
-        node::command(host, &["mv", &next, &component.manifest()]),
+        node::command(host, &["mv", &next, &component.manifest()])
+            .with_effect(NodeEffect::Restart(component.name().to_owned())),
     ]
 }
 
@@ -129,7 +130,7 @@ pub(super) fn until_another_address_is_ready(host: &Host, others: &[&String]) ->
     }
     let mut asks = vec![readiness(host)];
     asks.extend(others.iter().map(|address| readiness_of(host, address)));
-    Some(wait(host, ANOTHER_SERVES, "another API server is ready", asks))
+    Some(until_spare_is_ready(host, asks))
 }
 
 /// Waits until the API server on `host` is not the only ready one. Returns `None` if `nodes` has no
@@ -141,12 +142,18 @@ pub fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
     }
     let others = nodes.iter().copied().filter(|other| *other != host);
     let asks = [host].into_iter().chain(others).map(readiness).collect();
-    Some(wait(host, ANOTHER_SERVES, "another API server is ready", asks))
+    Some(until_spare_is_ready(host, asks))
+}
+
+/// `asks` has the readiness of the API server on `host`, and then that of the others.
+fn until_spare_is_ready(host: &Host, asks: Vec<Ask>) -> Step {
+    wait(host, ANOTHER_SERVES, "another API server is ready", asks)
+        .with_effect(NodeEffect::AwaitSpareApiServer)
 }
 
 /// Returns true for the wait that keeps the last ready API server from restarting.
 pub(super) fn waits_for_another(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if condition == ANOTHER_SERVES)
+    step.effects.contains(&NodeEffect::AwaitSpareApiServer)
 }
 
 /// Waits until the API server on `host` is ready.

@@ -19,6 +19,7 @@ use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
 pub use crate::host::startup::{Obstacle, Prevents, StartNeed, needs_of_pod, needs_of_unit};
 use crate::host::startup::{explain, starts_kubelet, starts_runtime};
+use crate::host::system_user;
 
 /// The summary of the finding and of the refusals.
 pub const SUMMARY: &str = "Member could not start again";
@@ -172,7 +173,8 @@ impl Repairs<'_> {
         if user != systemd::running_user(self.before) {
             return true;
         }
-        self.ops.iter().any(|op| matches!(op, Op::Run { argv, .. } if argv.contains(&user)))
+        let Some(host) = Host::of_object(self.after) else { return false };
+        self.ops.contains(&&system_user::create(&host, &user).op)
     }
 
     fn provides_binary(&self) -> bool {

@@ -7,10 +7,11 @@
 //! The active binaries are copies and not links. A node that still runs the previous release then
 //! does not depend on staged files that the configuration no longer declares.
 
-use quorate_engine::world::{Content, Expect, Host, Op, Step};
+use quorate_engine::world::{Content, Expect, Host, NodeEffect, Op, Step};
 
 use super::node;
 use crate::host::files::{self, WantedFile};
+use crate::host::node_programs::KUBELET;
 
 /// No package writes to this directory, and it precedes `/usr/bin` on the `PATH`.
 const ACTIVE_DIR: &str = "/usr/local/bin";
@@ -60,9 +61,9 @@ impl Binary {
     }
 
     /// The rename is atomic, and works while the previous binary runs.
-    fn activate(self, host: &Host, version: &str) -> Vec<Step> {
+    fn activate(self, host: &Host, version: &str) -> [Step; 2] {
         let copy = format!("{ACTIVE_DIR}/.{}.new", self.name());
-        vec![
+        [
             node::command(host, &["cp", "--preserve", &self.staged(version), &copy]),
             node::command(host, &["mv", &copy, &self.active()]),
         ]
@@ -74,10 +75,11 @@ pub fn staged_dir(version: &str) -> String {
     format!("/opt/kubernetes-v{}", version.trim_start_matches('v'))
 }
 
-/// Gives a new node the declared release. Without one, the binaries are the user's.
+/// Gives the declared release to a new node, or to one that has it from other binaries. Without a
+/// release, the binaries are the user's.
 pub(super) fn activate(host: &Host, version: Option<&str>) -> Vec<Step> {
     let Some(version) = version else { return Vec::new() };
-    [activate_tools(host, version), activate_kubelet(host, version)].concat()
+    [activate_tools(host, version), activate_kubelet(host, version, version)].concat()
 }
 
 /// Makes the staged kubeadm and kubectl the active ones.
@@ -85,10 +87,16 @@ pub(super) fn activate_tools(host: &Host, version: &str) -> Vec<Step> {
     [Binary::Kubeadm, Binary::Kubectl].map(|tool| tool.activate(host, version)).concat()
 }
 
-/// Makes the staged kubelet the one that starts next. It restarts nothing.
-pub(super) fn activate_kubelet(host: &Host, version: &str) -> Vec<Step> {
+/// Replaces the kubelet of the version `from` with the staged one of `to`. It restarts nothing.
+pub(super) fn activate_kubelet(host: &Host, from: &str, to: &str) -> Vec<Step> {
+    let effect = NodeEffect::Install {
+        program: KUBELET.to_owned(),
+        from: Some(from.to_owned()),
+        to: Some(to.to_owned()),
+    };
+    let [copy, rename] = Binary::Kubelet.activate(host, to);
     // The binary comes first, so that the unit can start after a power cut at any step.
-    let mut steps = Binary::Kubelet.activate(host, version);
+    let mut steps = vec![copy, rename.with_effect(effect)];
     for (path, text) in UNIT_FILES {
         let file = WantedFile::new(path, 0o644, Content::Plain(text.as_bytes().into()));
         steps.push(Step::on(host, files::write(&file, Expect::Anything)));
@@ -103,10 +111,11 @@ pub(super) fn kubelet_files() -> Vec<String> {
     unit_files.chain([Binary::Kubelet.active()]).collect()
 }
 
-/// Returns true for the step that gives its host the kubelet of the declared release.
-pub fn is_activation(step: &Step) -> bool {
-    let Op::Run { argv, .. } = &step.op else { return false };
-    matches!(&argv[..], [command, _, path] if command == "mv" && *path == Binary::Kubelet.active())
+/// Returns true for a step that gives its host another kubelet.
+pub fn installs_kubelet(step: &Step) -> bool {
+    let mut effects = step.effects.iter();
+    effects
+        .any(|effect| matches!(effect, NodeEffect::Install { program, .. } if program == KUBELET))
 }
 
 /// Returns true if an operation writes the kubelet's unit or its drop-in.

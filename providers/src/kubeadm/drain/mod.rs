@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use quorate_engine::advice::help;
 use quorate_engine::provider::WaitStatus;
-use quorate_engine::world::{Host, Op, Reply, Retry, Step};
+use quorate_engine::world::{Host, NodeEffect, Op, Reply, Retry, Step};
 
 use super::api_client;
 
@@ -39,7 +39,7 @@ pub(super) fn step(via: &Host, name: &str) -> Step {
         limit: LIMIT,
         retry: Some(Box::new(retry)),
     };
-    Step::on(via, wait)
+    Step::on(via, wait).with_effect(NodeEffect::Drain(name.to_owned()))
 }
 
 /// Returns the step that ends a drain of this run or an earlier one.

@@ -86,10 +86,9 @@ fn unknown_ca_plans_the_same_steps() {
 
 /// Returns the hosts on which a plan replaces the API server's manifest, in order.
 fn restarted_hosts(planned: &Planned) -> Vec<String> {
-    let moves = planned.steps.iter().filter(
-        |step| matches!(&step.op, quorate_engine::world::Op::Run { argv, .. } if argv[0] == "mv"),
-    );
-    moves.map(|step| step.host.as_ref().unwrap().name.to_string()).collect()
+    let restart = quorate_engine::world::NodeEffect::Restart(node::API_SERVER.to_owned());
+    let restarts = planned.steps.iter().filter(|step| step.effects.contains(&restart));
+    restarts.map(|step| step.host.as_ref().unwrap().name.to_string()).collect()
 }
 
 #[test]

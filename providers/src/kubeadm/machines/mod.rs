@@ -14,15 +14,13 @@ use quorate_engine::provider::machines::{
     MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Op, Reply, Step, UnitVerb};
+use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::component::Component;
-use super::node::KUBELET;
 use super::status::Kubernetes;
 use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
-use crate::host::startup::starts_runtime;
+use crate::host::node_programs::effects_of;
 
 /// The rolling procedure within a plan.
 #[derive(Debug)]
@@ -235,17 +233,8 @@ fn static_pod_hosts(plan: &PlannedChanges<'_>) -> Vec<Host> {
 
 /// Returns the container runtime, the kubelet or the component that a step restarts.
 fn restarted_program(step: &Step) -> Option<String> {
-    match &step.op {
-        Op::Unit { name, verb: UnitVerb::Restart }
-            if name == KUBELET || starts_runtime(&step.op) =>
-        {
-            Some(name.trim_end_matches(".service").to_owned())
-        }
-        Op::Run { argv, .. } if argv.first()? == "mv" => {
-            let mut components = Component::ALL.into_iter();
-            let replaced = components.find(|component| argv.last() == Some(&component.manifest()));
-            Some(replaced?.name().to_owned())
-        }
+    effects_of(step).into_iter().find_map(|effect| match effect {
+        NodeEffect::Restart(program) => Some(program),
         _ => None,
-    }
+    })
 }

@@ -60,7 +60,7 @@ impl<'p> Upgrade<'p> {
             if parse(versions.kubelet.as_deref()) == Some(self.to) {
                 continue;
             }
-            let activation = node.steps.iter().find(|step| binaries::is_activation(step));
+            let activation = node.steps.iter().find(|step| binaries::installs_kubelet(step));
             if let Some(host) = activation.and_then(|step| step.host.as_ref()) {
                 let name = attrs::text(node.after, "node_name").unwrap_or_default();
                 queries.push(self.problems_of_node(look, name, host));

@@ -3,7 +3,7 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::Protection;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::progress::Stage;
 use super::{NodeVersions, addons, wanted_version};
@@ -132,13 +132,14 @@ impl NodeUpgrade {
             steps.push(startup::gate(host, Stop::components()));
             steps.extend(Stage::Components.begin(host, from));
         }
-        steps.push(match command {
+        let upgrade = match command {
             KubeadmUpgrade::Apply => {
                 let version = format!("v{}", self.to);
                 self.kubeadm_upgrade(&["apply", &version, "--yes", RENEW], &HEALTH_CHECKS)
             }
             KubeadmUpgrade::Node => self.kubeadm_upgrade(&["node", RENEW], &[]),
-        });
+        };
+        steps.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
         // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
         for component in Component::ALL {
             if let Some(listener) = self.running.listeners.get(component.name()) {
@@ -191,7 +192,7 @@ impl NodeUpgrade {
         let mut cleanup = Vec::from_iter(turn.uncordon.clone());
         cleanup.extend(Stage::Kubelet.end(host));
 
-        let mut checks = binaries::activate_kubelet(host, &self.to);
+        let mut checks = binaries::activate_kubelet(host, from, &self.to);
         checks.extend(restart.clone());
         // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
         let replaced = binaries::kubelet_files();
@@ -227,6 +228,5 @@ impl NodeUpgrade {
 
 /// Returns true if a step has kubeadm upgrade the control plane components on its host.
 pub fn upgrades_components(step: &Step) -> bool {
-    let Op::Run { argv, .. } = &step.op else { return false };
-    argv.get(1).is_some_and(|verb| verb == "upgrade") && argv.iter().any(|word| word == RENEW)
+    step.effects.iter().any(|effect| matches!(effect, NodeEffect::UpgradeComponents(_)))
 }
