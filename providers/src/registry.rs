@@ -50,6 +50,27 @@ mod tests {
     use super::*;
 
     #[test]
+    fn no_type_lets_an_unknown_wait_pass() {
+        use quorate_engine::provider::WaitStatus;
+        use quorate_engine::value::Value;
+        use quorate_engine::world::{Op, Step};
+
+        let wait = Step::local(Op::Await {
+            condition: "a gate that nobody evaluates".into(),
+            what: String::new(),
+            asks: Vec::new(),
+            progress: Vec::new(),
+            limit: std::time::Duration::ZERO,
+            retry: None,
+        });
+        let registry = resource_types();
+        for kind in registry.resource_kinds() {
+            let resource = registry.find_resource(kind).unwrap();
+            assert_ne!(resource.wait_status(&Value::NULL, &wait, &[]), WaitStatus::Met, "{kind}");
+        }
+    }
+
+    #[test]
     fn attributes_are_unique_and_documented() {
         let registry = resource_types();
         for kind in registry.resource_kinds() {

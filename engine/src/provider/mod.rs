@@ -314,6 +314,14 @@ pub enum WaitStatus {
     Advised(Box<WaitStatus>, Help),
 }
 
+impl WaitStatus {
+    /// Returns the status of a wait whose condition no code recognizes. Waits are the gates of a
+    /// rollout, so such a wait must not let the next step run.
+    pub fn unevaluated() -> WaitStatus {
+        WaitStatus::Failed("nothing evaluates this wait, which is a bug in Quorate".to_owned())
+    }
+}
+
 /// A resource type.
 pub trait Resource: Send + Sync {
     /// Returns the type's schema.
@@ -459,7 +467,7 @@ pub trait Resource: Send + Sync {
 
     /// Evaluates the condition of an [`crate::world::Op::Await`] step against the latest replies.
     fn wait_status(&self, _after: &Value, _step: &Step, _replies: &[Reply]) -> WaitStatus {
-        WaitStatus::Met
+        WaitStatus::unevaluated()
     }
 
     /// Returns the object after its steps ran. For a wait step, `replies` holds the last poll.

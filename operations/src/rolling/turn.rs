@@ -192,7 +192,7 @@ fn incarnation(replies: &[Reply]) -> Option<Text> {
 pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
 
 fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     match (condition[ENDED].as_str(), incarnation(replies)) {
         (None, _) => {
             kubeadm::turn::status(step, replies).unwrap_or_else(|| wait::awaited(step, replies))

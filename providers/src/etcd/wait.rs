@@ -478,7 +478,7 @@ pub const CONDITIONS: Conditions = Conditions { status: awaited, activity: activ
 /// Evaluates the condition of a wait step against the replies. The result is `Pending` if the
 /// condition may still come true, and `Failed` if waiting cannot help.
 pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     let condition = match Condition::deserialize(condition) {
         Ok(condition) => condition,
         Err(error) => return WaitStatus::Failed(format!("cannot parse the condition: {error}")),

@@ -149,7 +149,10 @@ impl Resource for HostKernel {
         steps
     }
 
-    fn wait_status(&self, after: &Value, _step: &Step, replies: &[Reply]) -> WaitStatus {
+    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if !steps::is_plain_wait(step) {
+            return WaitStatus::unevaluated();
+        }
         let Ok(kernel) = Kernel::read(after) else { return WaitStatus::Met };
         let now = kernel.live_settings(replies);
         let is_other = |(name, value): &(&String, &String)| now.sysctls.get(*name) != Some(*value);

@@ -190,7 +190,10 @@ impl Resource for HostPackage {
         [lift, uninstall(&packages.host, packages.added.unwrap_or_default())].concat()
     }
 
-    fn wait_status(&self, after: &Value, _step: &Step, replies: &[Reply]) -> WaitStatus {
+    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if !steps::is_plain_wait(step) {
+            return WaitStatus::unevaluated();
+        }
         let Ok(packages) = Packages::read(after) else { return WaitStatus::Met };
         let present = packages.found(replies);
         match packages.names.iter().find(|name| !present.contains_key(*name)) {

@@ -50,6 +50,11 @@ pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> 
     )
 }
 
+/// Returns true if a step is from [`wait`], so that only the type of its object can evaluate it.
+pub(crate) fn is_plain_wait(step: &Step) -> bool {
+    matches!(&step.op, Op::Await { condition: Json::Null, .. })
+}
+
 /// Returns the final replies of the last step, if it was a wait.
 pub(crate) fn awaited<'r>(steps: &[Step], replies: &'r [Vec<Reply>]) -> Option<&'r [Reply]> {
     let Op::Await { .. } = steps.last()?.op else { return None };

@@ -149,7 +149,10 @@ impl Resource for SystemdService {
         verbs.into_iter().flatten().map(|verb| unit(&known.host, &known.name, verb)).collect()
     }
 
-    fn wait_status(&self, _after: &Value, _step: &Step, replies: &[Reply]) -> WaitStatus {
+    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if !steps::is_plain_wait(step) {
+            return WaitStatus::unevaluated();
+        }
         match replies.first() {
             Some(Reply::Unit(unit)) if unit.active == "active" => WaitStatus::Met,
             Some(Reply::Unit(unit)) if unit.active == "failed" => {

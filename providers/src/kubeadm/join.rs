@@ -211,7 +211,8 @@ impl Resource for KubeadmJoin {
         } else {
             change::status(step, replies)
                 .or_else(|| repair::status(step, replies))
-                .unwrap_or_else(|| node::awaited(replies))
+                .or_else(|| node::status(step, replies))
+                .unwrap_or_else(WaitStatus::unevaluated)
         }
     }
 

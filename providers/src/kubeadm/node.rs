@@ -83,6 +83,10 @@ const LEFTOVER_CHECKS: [&str; 11] = [
 ];
 /// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
 pub(super) const LIMIT: Duration = Duration::from_secs(900);
+/// The condition of the wait for the end of a process.
+const EXITED: &str = "exited";
+/// The condition of the wait that fails on a host that has become a node.
+const STILL_EMPTY: &str = "still empty";
 
 attributes! {
     /// How kubeadm runs on each node.
@@ -206,19 +210,13 @@ pub(super) fn process_since(host: &Host, arguments: &[&str], file: Option<&str>)
     steps::ask(host, Query::Process { arguments, since: file.map(str::to_owned) })
 }
 
+fn wait(host: &Host, condition: &str, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+    let condition = condition.into();
+    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None })
+}
+
 fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration) -> Step {
-    let asks = vec![process(host, arguments)];
-    Step::on(
-        host,
-        Op::Await {
-            condition: serde_json::Value::Null,
-            what,
-            asks,
-            progress: Vec::new(),
-            limit,
-            retry: None,
-        },
-    )
+    wait(host, EXITED, what, vec![process(host, arguments)], limit)
 }
 
 /// Returns the step that precedes `kubeadm VERB` and its files. The kubeadm process of an
@@ -235,7 +233,8 @@ pub(super) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
 /// Fails if kubeadm has set up the host since the plan. The next steps would overwrite its keys.
 fn still_empty(host: &Host) -> Step {
     let asks = [KUBELET_CONF, INIT_CONFIG].map(|path| files::ask_secret(host, path));
-    steps::wait(host, "kubeadm has not set up this host", asks.into(), Duration::from_secs(30))
+    let what = "kubeadm has not set up this host".to_owned();
+    wait(host, STILL_EMPTY, what, asks.into(), Duration::from_secs(30))
 }
 
 /// Removes a control plane, stopping its pods first.
@@ -296,15 +295,27 @@ pub(super) fn runs(reply: &Reply) -> bool {
     matches!(reply, Reply::Processes(pids) if !pids.is_empty())
 }
 
-/// Evaluates a [`gate`], or a wait for a process to exit.
-pub(super) fn awaited(replies: &[Reply]) -> WaitStatus {
+/// Evaluates a [`gate`], or a wait for a process to exit. Returns `None` for other steps.
+pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    let Op::Await { condition, .. } = &step.op else { return None };
     let is_node = "it has become a Kubernetes node since the plan. Nothing was changed on it";
-    match replies {
-        // From `still_empty`: the host has a kubelet.conf, and no interrupted `kubeadm init`.
-        [Reply::File(_), Reply::Absent] => WaitStatus::Failed(is_node.to_owned()),
-        _ if replies.iter().any(runs) => WaitStatus::Pending("it is still running".to_owned()),
-        _ => WaitStatus::Met,
+    match (condition.as_str()?, replies) {
+        // The host has a kubelet.conf, and no interrupted `kubeadm init`.
+        (STILL_EMPTY, [Reply::File(_), Reply::Absent]) => {
+            Some(WaitStatus::Failed(is_node.to_owned()))
+        }
+        (STILL_EMPTY, _) => Some(WaitStatus::Met),
+        (EXITED, _) => Some(has_exited(replies)),
+        _ => None,
     }
+}
+
+/// Evaluates replies that must list no process.
+pub(super) fn has_exited(replies: &[Reply]) -> WaitStatus {
+    if replies.iter().any(runs) {
+        return WaitStatus::Pending("it is still running".to_owned());
+    }
+    WaitStatus::Met
 }
 
 #[cfg(test)]

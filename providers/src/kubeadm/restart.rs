@@ -200,12 +200,13 @@ pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
     if let Some(status) = gate::status(step, replies) {
         return status;
     }
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     match (condition.as_str(), replies) {
         (Some(ANOTHER_SERVES), [restarting, others @ ..]) => may_restart(restarting, others),
         (Some(REPLACED), _) if replies.iter().all(node::runs) => WaitStatus::Met,
         (Some(REPLACED), _) => WaitStatus::Pending("the kubelet has not started all".to_owned()),
-        _ => has_started(replies),
+        (Some(READY), _) => has_started(replies),
+        _ => WaitStatus::unevaluated(),
     }
 }
 
@@ -223,7 +224,7 @@ fn may_restart(restarting: &Reply, others: &[Reply]) -> WaitStatus {
 }
 
 /// Evaluates the replies about an API server's process and its `/readyz`.
-fn has_started(replies: &[Reply]) -> WaitStatus {
+pub(super) fn has_started(replies: &[Reply]) -> WaitStatus {
     let why = match replies {
         [process, readiness] if is_ready(process, readiness) => return WaitStatus::Met,
         [process, _] if !node::runs(process) => "the kubelet has not started it".to_owned(),

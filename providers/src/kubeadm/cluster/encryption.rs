@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::{Env, PlanRequest, Planned, Refusal};
+use quorate_engine::provider::{Env, PlanRequest, Planned, Refusal, WaitStatus};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Op, Reply, Step};
 use zeroize::Zeroizing;
@@ -15,7 +15,6 @@ use zeroize::Zeroizing;
 use super::{Captured, ControlPlaneAttrs, SCHEMA, real_nodes};
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
-use crate::host::steps;
 use crate::kubeadm::declared::Declared;
 use crate::kubeadm::encryption::hazard::Hazard;
 use crate::kubeadm::encryption::installed::{KeysReply, KeysRequest, NodeKeys, Scan};
@@ -26,6 +25,8 @@ use crate::kubeadm::encryption::usage::UsedKey;
 use crate::kubeadm::encryption::{Key, Layout, refusals};
 use crate::kubeadm::{api_client, node};
 
+/// The condition of the step of [`read_unsealed_keys`].
+pub(super) const KEYS_ARE_READ: &str = "keys are read";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const ALL_MUST_RESPOND: &str = "No encryption key starts to encrypt or is removed until all \
                                 control plane nodes respond.";
@@ -252,7 +253,15 @@ fn read_unsealed_keys(
         }
     }
     let host = asks.first()?.host.clone();
-    Some(steps::wait(&host, "the nodes return their encryption keys", asks, READ_TIMEOUT))
+    let wait = Op::Await {
+        condition: KEYS_ARE_READ.into(),
+        what: "the nodes return their encryption keys".to_owned(),
+        asks,
+        progress: Vec::new(),
+        limit: READ_TIMEOUT,
+        retry: None,
+    };
+    Some(Step::on(&host, wait))
 }
 
 fn write_before_init(request: &PlanRequest<'_>, planned: &mut Planned) -> Result<(), Refusal> {
@@ -308,6 +317,14 @@ pub(super) fn realize(after: Value, prior: &Value, env: &dyn Env) -> Result<Valu
         EncryptionAttrs::planned_keys(None),
     ];
     Ok(attrs::with(&after, realized))
+}
+
+/// Evaluates the step of [`read_unsealed_keys`].
+pub(super) fn reading_status(replies: &[Reply]) -> WaitStatus {
+    if replies.iter().all(|reply| KeysReply::of(reply).is_some()) {
+        return WaitStatus::Met;
+    }
+    WaitStatus::Pending("a host's reply is incomplete".to_owned())
 }
 
 /// Seals the keys that the step of [`read_unsealed_keys`] has read.

@@ -118,7 +118,7 @@ fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let [process, _, log @ ..] = replies else {
         return WaitStatus::Pending("the host's reply is incomplete".to_owned());
     };
-    match node_config::unless_crashing(restart::awaited(step, &replies[..2]), process, log) {
+    match node_config::unless_crashing(restart::has_started(&replies[..2]), process, log) {
         // There is nothing to roll back, and the next start may work, as after a timeout of etcd.
         WaitStatus::Failed(why) => WaitStatus::Failing(why),
         // Until it is ready, the kubelet logs only that it cannot reach it.

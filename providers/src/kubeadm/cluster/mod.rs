@@ -44,6 +44,7 @@ use super::turn::NodeHost;
 use super::{api_client, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
+use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::{attrs, import_id};
 
@@ -261,7 +262,7 @@ impl Resource for KubeadmCluster {
         if let Some(status) = upgrade::wait_status(step, replies) {
             return status;
         }
-        let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::Met };
+        let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::unevaluated() };
         if condition == unused_etcd::CONDITION {
             return unused_etcd::status(replies);
         }
@@ -277,11 +278,18 @@ impl Resource for KubeadmCluster {
         if restart::is_wait(step) {
             return restart::awaited(step, replies);
         }
-        if let Some(status) = init::status(step, replies) {
+        if let Some(status) = init::status(step, replies).or_else(|| node::status(step, replies)) {
             return status;
         }
+        if condition == encryption::KEYS_ARE_READ {
+            return encryption::reading_status(replies);
+        }
+        // The only other wait is the capture.
+        if !steps::is_plain_wait(step) {
+            return WaitStatus::unevaluated();
+        }
         let Some(mut nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
-            return node::awaited(replies);
+            return WaitStatus::Pending("a host's reply is incomplete".to_owned());
         };
         if declared_version(after).is_some() {
             survey::level_versions(&mut nodes);

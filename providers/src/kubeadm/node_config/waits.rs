@@ -147,7 +147,7 @@ pub(super) fn is_wait(step: &Step) -> bool {
 
 /// Evaluates a wait of a node's change.
 pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::Met };
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     // A change also has the waits of the `restart` module, whose conditions are not `Awaited`.
     let Ok(awaited) = Awaited::deserialize(condition) else {
         return restart::awaited(step, replies);
@@ -157,14 +157,14 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
         (Awaited::SetUp, [Reply::File(_)]) => WaitStatus::Met,
         (Awaited::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
         (Awaited::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
-        (Awaited::KubeadmExited, _) => node::awaited(replies),
+        (Awaited::KubeadmExited, _) => node::has_exited(replies),
         (Awaited::AddonsHave(version), [reply]) => addons::status(reply, &version),
         (Awaited::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
         (Awaited::KubeletHealthy, _) => {
             failure_log::explained(pending("it does not respond"), step, replies)
         }
         (Awaited::ApiServerReady, [process, _, log @ ..]) => {
-            unless_crashing(restart::awaited(step, &replies[..2]), process, log)
+            unless_crashing(restart::has_started(&replies[..2]), process, log)
         }
         (Awaited::Listening, [process, response, log @ ..]) => {
             let status = match response {

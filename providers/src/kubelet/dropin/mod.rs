@@ -158,6 +158,9 @@ impl Resource for KubeletDropin {
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if !steps::is_plain_wait(step) {
+            return WaitStatus::unevaluated();
+        }
         let awaited = match replies.first() {
             Some(Reply::Http { status: 200, .. }) => WaitStatus::Met,
             Some(Reply::Http { status, .. }) => WaitStatus::Pending(format!(
