@@ -218,7 +218,7 @@ async fn new_minor_version_of_a_kubelet_waits_for_another_api_server() {
     let at = |version: &str| hcl(&format!("kubernetes_version = {version:?}"));
     let cluster = running(&at("1.34.1")).await;
     // The components of the first node are a part of the `kubeadm_cluster`.
-    for (version, expected) in [("1.34.2", 0), ("1.35.0", 1)] {
+    for (version, expected) in [("1.34.2", 0), ("1.35.0", 2)] {
         let made = cluster.run(&at(version), Goal::Converge, NOW, false).await;
         let objects = made.planning.unwrap().plan.objects;
         let address = r#"module.kubernetes.kubeadm_node.control_plane["cp0"]"#;

@@ -2,7 +2,7 @@
 //! the runtime or the kubelet all take their steps from [`Rollout::turn`]:
 //!
 //! 1. If its API server stops, wait until another one is ready.
-//! 2. If its pods stop, drain it.
+//! 2. If its pods stop, drain it, and repeat the first step.
 //! 3. Make the change.
 //! 4. Wait until Kubernetes works on the node.
 //! 5. Uncordon it, if Quorate has cordoned it.
@@ -65,6 +65,21 @@ pub struct NodeTurn {
     pub uncordon: Option<Step>,
     /// What the turn means for the operator.
     pub disruption: Disruption,
+}
+
+impl NodeTurn {
+    /// Returns the steps after which the node may stop.
+    ///
+    /// The first gate keeps a node from being drained in vain. The second one is needed because a
+    /// drain takes minutes, in which the spare API server can fail.
+    pub fn before_stop(&self) -> Vec<Step> {
+        let mut steps = Vec::from_iter(self.gate.clone());
+        if let Some(drain) = &self.drain {
+            steps.push(drain.clone());
+            steps.extend(self.gate.clone());
+        }
+        steps
+    }
 }
 
 impl Rollout {

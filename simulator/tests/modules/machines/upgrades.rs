@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::scope::Goal;
-use quorate_engine::world::Op;
+use quorate_engine::world::{Op, Reply};
 use quorate_simulator::API_SERVER;
 use quorate_transport::fake::HostFault;
 use tokio::sync::OnceCell;
@@ -159,6 +159,23 @@ async fn blocked_drain_keeps_the_old_kubelet() {
     assert_fails(cluster.apply(&at(NEW)).await, &["disruption budget", "The upgrade has stopped"]);
     assert!(cluster.has_binary("worker0", "kubelet", OLD));
     cluster.simulation.workload(|workload| workload.is_budget_exhausted = false);
+    cluster.resume_upgrade().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn spare_api_server_that_fails_during_a_drain_stops_the_upgrade() {
+    let mut cluster = Cluster::before_upgrade().await;
+    cluster.bench.latency.pause = Duration::from_secs(2);
+    let fail_spare = async {
+        cluster.until(|| cluster.cordoned() == ["cp0"]).await;
+        let unready = ("cp1", "Readiness", Reply::Absent);
+        cluster.simulation.kubernetes(|faults| faults.replies.push(unready));
+    };
+    let hcl = at(NEW);
+    let (stopped, ()) = tokio::join!(cluster.apply(&hcl), fail_spare);
+    assert_fails(stopped, &["the only API server that is ready"]);
+    assert!(cluster.has_binary("cp0", "kubelet", OLD));
+    cluster.simulation.kubernetes(|faults| faults.replies.clear());
     cluster.resume_upgrade().await;
 }
 

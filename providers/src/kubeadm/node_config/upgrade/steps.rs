@@ -183,8 +183,7 @@ impl NodeUpgrade {
             Some(_) => self.kubeadm_upgrade(&["node", WITHOUT_COMPONENTS], &[]),
             None => self.kubeadm_upgrade(&["node"], &[]),
         });
-        before.extend(turn.gate.clone());
-        before.extend(turn.drain.clone());
+        before.extend(turn.before_stop());
 
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
