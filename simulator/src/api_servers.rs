@@ -16,13 +16,20 @@ use super::secrets::keys_on_disk;
 use super::trust::Side;
 use super::{Inner, Process, Simulation};
 
-/// The path of the simulated manifest. Unless kubeadm writes it, it needs only `--etcd-servers`.
+/// The path of the simulated manifest.
 pub const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 const CA: &str = "/etc/kubernetes/pki/etcd/ca.crt";
 const CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver-etcd-client.crt";
 /// The files that an API server needs to connect to etcd.
 pub(super) const FILES: [&str; 3] =
     [CA, CERTIFICATE, "/etc/kubernetes/pki/apiserver-etcd-client.key"];
+
+/// Returns the smallest manifest of an API server, for a host that kubeadm has not set up.
+pub fn api_server_manifest(etcd_servers: &str) -> String {
+    format!(
+        "metadata: {{}}\nspec:\n  containers:\n  - args:\n    - --etcd-servers={etcd_servers}\n"
+    )
+}
 
 /// A running API server.
 #[derive(Clone)]

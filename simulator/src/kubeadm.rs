@@ -9,6 +9,7 @@ use std::ops::Range;
 
 use quorate_engine::world::{Query, Reply};
 use quorate_providers::kube::yaml;
+use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};
 use serde_json::{Value as Json, json};
@@ -111,7 +112,7 @@ impl Config {
         yaml::document(&json!({
             "apiVersion": "v1",
             "kind": "Pod",
-            "metadata": { "name": name },
+            "metadata": { "name": name, "labels": { "component": name } },
             "spec": { "containers": [container], "volumes": volumes },
         }))
     }
@@ -153,6 +154,14 @@ pub(super) fn manifest_path(name: &str) -> String {
 pub(super) fn write(world: &mut World, path: &str, text: String) {
     let root = || "root".to_owned();
     world.put(path, FakeFile { mode: 0o600, owner: root(), group: root(), content: text.into() });
+}
+
+/// Edits a manifest as the real client does.
+pub(super) fn edit_manifest(world: &mut World, edit: &ManifestEdit) -> Result<(), String> {
+    let source = world.text(edit.source()).ok_or("the manifest does not exist")?;
+    let edited = edit.apply(source)?;
+    write(world, &edit.target(), edited);
+    Ok(())
 }
 
 /// Returns true if a component with this manifest exits when it starts.

@@ -36,6 +36,7 @@ use quorate_providers::etcd_api::{
     self, Call, Header, ListedMember, MemberList, Request, Rpc, Status,
 };
 use quorate_providers::kube::kubelet::DROP_IN_PATH;
+use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::drain::NodeChange;
 use quorate_providers::kubeadm::encryption::Key;
 use quorate_providers::service_clients::ServiceClients;
@@ -52,7 +53,7 @@ use self::firewall::Firewalls;
 use self::trust::{Clocks, Side, TlsFiles};
 
 pub use self::access::FOREIGN_BINARY;
-pub use self::api_servers::API_SERVER;
+pub use self::api_servers::{API_SERVER, api_server_manifest};
 pub use self::auth::unknown_user_denials;
 pub use self::data::revision;
 pub use self::events::SwappedField;
@@ -741,10 +742,13 @@ impl ServiceSimulator for Simulation {
         }
     }
 
-    fn change(&self, world: &World, request: &Json) -> Result<(), String> {
+    fn change(&self, world: &mut World, request: &Json) -> Result<(), String> {
         if let Some(call) = request.get("api_server") {
             if let Ok(change) = NodeChange::deserialize(&call["ChangeNode"]) {
                 return self.inner().change_node(&change);
+            }
+            if let Ok(edit) = ManifestEdit::deserialize(&call["EditManifest"]) {
+                return kubeadm::edit_manifest(world, &edit);
             }
             if let Some(config_maps) = &mut self.inner().config_maps
                 && let Some(external) = call.get("SetEtcd")

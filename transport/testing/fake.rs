@@ -35,7 +35,7 @@ pub trait ServiceSimulator: Send + Sync {
     /// Answers [`Query::Http`] or [`Query::Api`]. Returns `None` to use the test's stub.
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply>;
     /// Executes [`Op::Call`].
-    fn change(&self, world: &World, request: &Json) -> Result<(), String>;
+    fn change(&self, world: &mut World, request: &Json) -> Result<(), String>;
 }
 
 /// All fake hosts of a test, by name.

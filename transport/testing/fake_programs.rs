@@ -108,7 +108,6 @@ impl World {
                 self.copy(from, to);
                 self.files.remove(*from);
             }
-            ["sed", "--in-place", change, path] => self.edit_manifest(change, path),
             ["rm", "-rf", dir] => {
                 let is_inside = |path: &String| crate::path::below(path, dir).is_some();
                 self.files.retain(|path, _| !is_inside(path));
@@ -177,24 +176,6 @@ impl World {
             let content = self.text(&path).unwrap_or(&text).into();
             self.put(&path, FakeFile { mode: 0o600, owner: owner(), group: owner(), content });
         }
-    }
-
-    /// Simulates `sed`. The script may set `--etcd-servers`, and becomes the last line in place of
-    /// the annotation or label that it sets.
-    fn edit_manifest(&mut self, script: &str, path: &str) {
-        const FLAG: &str = "--etcd-servers=";
-        let Some(file) = self.files.get_mut(path) else { return };
-        let servers = script.rsplit_once(FLAG).map(|(_, rest)| rest.trim_end_matches('#'));
-        let mut text = String::new();
-        for line in String::from_utf8_lossy(&file.content).lines() {
-            match (line.split_once(FLAG), servers) {
-                _ if line.starts_with("# ") => {}
-                (Some((indent, _)), Some(servers)) => text += &format!("{indent}{FLAG}{servers}\n"),
-                _ => text += &format!("{line}\n"),
-            }
-        }
-        let mark = script.split("; s#--").next().unwrap_or_default();
-        file.content = format!("{text}# {mark}\n").into_bytes();
     }
 
     /// Runs a binary for [`Op::Validate`]. A file with the content `etcd 3.6.5` prints that

@@ -28,6 +28,7 @@ use super::encryption::usage;
 use super::health::{Purpose, observe};
 use super::in_effect::Expected;
 use super::kubeconfig::Kubeconfig;
+use super::manifest_edit::ManifestEdit;
 use super::node::{ADMIN_CONF, MANIFEST};
 use super::node_config::ReadingRequest;
 use super::stacked::LocalEtcd;
@@ -78,6 +79,7 @@ enum Call {
     SetLocalEtcd(LocalEtcd),
     Nodes(NodeQuery),
     ChangeNode(NodeChange),
+    EditManifest(ManifestEdit),
 }
 
 /// How a host reaches an API server.
@@ -203,6 +205,11 @@ pub(super) fn change_node(change: NodeChange, what: String) -> Op {
     Op::Call { request: request(Call::ChangeNode(change)), what }
 }
 
+/// Returns the operation that edits a manifest.
+pub(super) fn edit_manifest(edit: ManifestEdit, what: String) -> Op {
+    Op::Call { request: request(Call::EditManifest(edit)), what }
+}
+
 impl ApiServerCall {
     /// Runs one of this module's queries.
     pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
@@ -258,10 +265,12 @@ impl ApiServerCall {
         }
     }
 
-    /// Runs the step from [`change_node`], [`set_etcd`] or [`set_local_etcd`].
+    /// Runs the step from [`change_node`], [`edit_manifest`], [`set_etcd`] or [`set_local_etcd`].
     pub(crate) async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        if let Call::ChangeNode(change) = &self.api_server {
-            return change.run(caller).await;
+        match &self.api_server {
+            Call::ChangeNode(change) => return change.run(caller).await,
+            Call::EditManifest(edit) => return edit.run(caller).await,
+            _ => {}
         }
         let edit = |config| match &self.api_server {
             Call::SetEtcd(etcd) => with_etcd(config, etcd.as_ref()),

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Look, NodeEffect, Op, Reply, Step, WorldError};
 
@@ -10,15 +9,11 @@ use super::api_client::{readiness, readiness_of};
 use super::component::Component;
 use super::health::gate;
 use super::in_effect::{self, Programs};
+use super::manifest_edit::ManifestEdit;
 use super::node::{self, API_SERVER, MANIFEST};
 use super::startup::{self, Stop};
 use crate::host::files;
 
-/// The annotation that makes the kubelet restart the API server even if its flags stay the same.
-///
-/// Every restart changes it, so that "a process newer than its manifest" always becomes true, also
-/// when an interrupted apply is repeated.
-const ANNOTATION: &str = "quorate/restart";
 /// The timeout of each wait. The old process alone has a grace period of 30 seconds.
 const LIMIT: Duration = Duration::from_secs(300);
 /// The condition of the wait before a restart.
@@ -27,49 +22,19 @@ const ANOTHER_SERVES: &str = "another serves";
 const READY: &str = "ready";
 /// The condition of the wait for processes that are newer than their manifests.
 const REPLACED: &str = "components replaced";
-/// The label that makes the kubelet restart a pod whose manifest is otherwise unchanged. Unlike
-/// annotations, labels exist in each of kubeadm's manifests.
-const LABEL: &str = "quorate/restarted";
 
 /// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
 /// wait for the new process. `mark` must differ from that of the previous restart.
 pub(super) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
     let flag = format!("--etcd-servers={servers}");
-    let edit = format!(
-        "\\#{ANNOTATION}:#d; s#^  annotations:#&\\n    {ANNOTATION}: r{mark}#; {}",
-        set_etcd_servers(servers)
-    );
+    let edit = ManifestEdit::restart(Component::ApiServer, mark);
     // The old process is still ready for a while, so only one newer than the manifest counts.
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
     let mut steps = Vec::from_iter(until_another_is_ready(host, nodes));
     steps.push(startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))));
-    steps.extend(replace_manifest(host, Component::ApiServer, MANIFEST, &edit));
+    steps.push(edit.with_etcd_servers(servers.to_owned()).step(host));
     steps.push(wait(host, READY, "the new API server is ready", vec![process, readiness(host)]));
     steps
-}
-
-/// Returns the `sed` expression that gives a manifest a label value that it has never had. `now` is
-/// the Unix time.
-pub(super) fn relabel(occasion: &str, now: i64) -> String {
-    let mark = &sha256_hex(format!("{occasion} {now}").as_bytes())[..12];
-    format!("\\#{LABEL}:#d; s#^  labels:#&\\n    {LABEL}: r{mark}#")
-}
-
-/// Replaces a component's manifest with a copy of `source` that `sed` has edited.
-pub(super) fn replace_manifest(
-    host: &Host,
-    component: Component,
-    source: &str,
-    edit: &str,
-) -> [Step; 3] {
-    // The kubelet would run a copy in its own directory as a second pod.
-    let next = format!("{}/{}.yaml.next", node::DIR, component.name());
-    [
-        node::command(host, &["cp", "--preserve", source, &next]),
-        node::command(host, &["sed", "--in-place", edit, &next]),
-        node::command(host, &["mv", &next, &component.manifest()])
-            .with_effect(NodeEffect::Restart(component.name().to_owned())),
-    ]
 }
 
 /// Returns the names of the components that `host` has, and the steps that restart them as they
@@ -91,7 +56,7 @@ pub async fn all_components(
             components.push(component);
         }
     }
-    let mut steps = replace_processes(host, &components, &relabel("restart", now));
+    let mut steps = replace_processes(host, &components, &format!("restart {now}"));
     steps.push(in_effect::until_in_effect(host, Programs::components()));
     Ok((components.iter().map(|component| component.name().to_owned()).collect(), steps))
 }
@@ -100,26 +65,21 @@ pub async fn all_components(
 /// attempt keep running, and have not read the keys and files that this one has written.
 pub(super) fn after_repeated_setup(host: &Host) -> Vec<Step> {
     // kubeadm has just written the manifests without a label, so any value is new.
-    let mut steps = replace_processes(host, &Component::ALL, &relabel("setup", 0));
+    let mut steps = replace_processes(host, &Component::ALL, "setup");
     steps.push(until_ready(host));
     steps
 }
 
-fn replace_processes(host: &Host, components: &[Component], edit: &str) -> Vec<Step> {
+fn replace_processes(host: &Host, components: &[Component], occasion: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut processes = Vec::new();
     for &component in components {
         let manifest = component.manifest();
-        steps.extend(replace_manifest(host, component, &manifest, edit));
+        steps.push(ManifestEdit::restart(component, occasion).step(host));
         processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
     }
     steps.push(wait(host, REPLACED, "the components have new processes", processes));
     steps
-}
-
-/// Returns the `sed` expression that sets `--etcd-servers` in a manifest.
-pub(super) fn set_etcd_servers(servers: &str) -> String {
-    format!("s#--etcd-servers=[^ \"']*#--etcd-servers={servers}#")
 }
 
 /// Like [`until_another_is_ready`], but `host` itself queries the API servers at the `others` IP
@@ -268,23 +228,5 @@ mod tests {
             let found = awaited(&gate, &[http(own), http(other)]);
             assert_eq!(found == WaitStatus::Met, is_met, "{own} {other}");
         }
-    }
-
-    #[test]
-    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-    fn manual_manifest_edits_are_preserved() {
-        let manifest = "metadata:\n  annotations:\n    a: b\nspec:\n    - --etcd-servers=old\n    - \
-                        --encryption-provider-config=/etc/x\n";
-        let file = tempfile::NamedTempFile::new().unwrap();
-        std::fs::write(file.path(), manifest).unwrap();
-        for mark in ["1", "2"] {
-            let edit = steps(&host("a"), &[], "new", mark).remove(2);
-            let Op::Run { argv, .. } = edit.op else { panic!("expected a sed command") };
-            let mut sed = std::process::Command::new(&argv[0]);
-            assert!(sed.args(&argv[1..3]).arg(file.path()).status().unwrap().success());
-        }
-        let expected =
-            manifest.replace("=old", "=new").replace("a: b", "quorate/restart: r2\n    a: b");
-        assert_eq!(std::fs::read_to_string(file.path()).unwrap(), expected);
     }
 }

@@ -112,17 +112,17 @@ async fn each_step_of_a_rotation_takes_effect_or_is_refused_with_the_next_one() 
 async fn rotation_is_resumed_after_a_kill_at_any_step() {
     let mut cluster = encrypted().await;
     let mut old = "old".to_owned();
-    for kill in (0..14).filter(|step| sweep::is_selected(*step, 9) || *step == 7) {
+    for kill in (0..12).filter(|step| sweep::is_selected(*step, 9) || *step == 5) {
         let new = format!("key{kill}");
         for keys in [format!("{old} {new}"), format!("{new} {old}"), new.clone()] {
             cluster.pass(60);
             cluster.hosts[2].world().done.clear();
             cluster.hosts[2].fault(kill, HostFault::Drop);
             let (_, outcome) = cluster.try_apply(&generated(&keys), Goal::Converge).await;
-            assert!(kill > 7 || !outcome.is_complete());
+            assert!(kill > 5 || !outcome.is_complete());
             cluster.hosts[2].world().fault = None;
             assert!(cluster.simulation.are_secrets_readable(), "{keys}");
-            if kill <= 7 && keys.starts_with(&old) {
+            if kill <= 5 && keys.starts_with(&old) {
                 let early = cluster.refusal(&generated(&format!("{new} {old}"))).await;
                 assert_contains(&early, "is not on all nodes yet");
             }

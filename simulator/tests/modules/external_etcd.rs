@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::scope::{Extent, PlanOptions};
-use quorate_simulator::{Simulation, fake_hosts};
+use quorate_providers::kube::pod::flag_in;
+use quorate_simulator::{Simulation, api_server_manifest, fake_hosts};
 use quorate_transport::fake::{Fake, FakeFile, HostFault};
 
 use crate::Bench;
@@ -12,7 +13,7 @@ use crate::cluster::{healthy_host, simulated};
 use crate::members::{ALL, NAMES, assert_converges};
 
 const API_SERVER: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
-const LOCAL_ETCD: &str = "--etcd-servers=https://127.0.0.1:2379\n";
+const LOCAL_ETCD: &str = "https://127.0.0.1:2379";
 
 /// Returns a configuration with these members, and control planes on the first hosts of `ALL`.
 pub(crate) fn hcl(members: &[(&str, &str)], control_planes: usize) -> String {
@@ -50,7 +51,8 @@ pub(crate) async fn stacked() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
     let (fakes, simulation) = simulated();
     let hosts = ALL.map(|(name, _)| healthy_host(&fakes, name)).to_vec();
     for host in &hosts[..2] {
-        let (owner, group, content) = ("root".into(), "root".into(), LOCAL_ETCD.into());
+        let (owner, group, content) =
+            ("root".into(), "root".into(), api_server_manifest(LOCAL_ETCD).into());
         host.world().put(API_SERVER, FakeFile { mode: 0o600, owner, group, content });
         // On a Kubernetes node, kubelet is already running.
         host.unit("kubelet.service", "active", "enabled", &[]);
@@ -63,12 +65,12 @@ pub(crate) async fn stacked() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
 
 fn flag(host: &Fake) -> String {
     let manifest = String::from_utf8(host.world().files[API_SERVER].content.clone()).unwrap();
-    manifest.split_inclusive('\n').next().unwrap().to_owned()
+    flag_in(&manifest, "etcd-servers").unwrap().to_owned()
 }
 
 fn external(members: &[(&str, &str)]) -> String {
     let urls: Vec<String> = members.iter().map(|(_, at)| format!("https://{at}:2379")).collect();
-    format!("--etcd-servers={}\n", urls.join(","))
+    urls.join(",")
 }
 
 #[tokio::test(start_paused = true)]
@@ -81,8 +83,7 @@ async fn api_servers_switch_endpoints_before_local_members_leave() {
         let world = host.world();
         let position =
             |step: &str| world.done.iter().position(|op| op.to_string().starts_with(step));
-        let order =
-            ["mv /etc/kubernetes/kube-apiserver", "remove /etc/kubernetes/manifests/etcd.yaml"];
+        let order = ["restart kube-apiserver", "remove /etc/kubernetes/manifests/etcd.yaml"];
         let order = order.map(position);
         assert!(order[0].is_some() && order.is_sorted(), "{order:?}");
         assert!(world.files.contains_key("/etc/kubernetes/pki/apiserver-etcd-client.key"));

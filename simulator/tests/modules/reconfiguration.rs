@@ -8,9 +8,11 @@ use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::world::Op;
 use quorate_operations::registry;
 use quorate_operations::restore::{ClusterToRestore, Request};
+use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_simulator::{API_SERVER, Simulation};
 use quorate_transport::fake::{Fake, HostFault};
+use serde::Deserialize as _;
 use tokio::sync::OnceCell;
 
 use crate::control_plane::{add_flag, encrypt, encrypt_at, read};
@@ -122,6 +124,11 @@ impl Cluster {
         let world = self.hosts[host].world();
         let program = |op: &Op| match op {
             Op::Run { argv, .. } if argv[0] == "mv" => argv[2].rsplit('/').next().map(String::from),
+            Op::Call { request, .. } => {
+                let edit =
+                    ManifestEdit::deserialize(&request["api_server"]["EditManifest"]).ok()?;
+                edit.target().rsplit('/').next().map(String::from)
+            }
             Op::Unit { name, .. } => Some(name.clone()),
             _ => None,
         };
@@ -133,7 +140,11 @@ impl Cluster {
     fn files(&self, host: usize) -> Vec<(String, String)> {
         let world = self.hosts[host].world();
         let unmarked = |path: &String| {
-            let lines = world.text(path).unwrap().lines().filter(|line| !line.starts_with("# "));
+            let lines = world
+                .text(path)
+                .unwrap()
+                .lines()
+                .filter(|line| !line.contains("quorate/restarted"));
             (path.clone(), lines.collect::<Vec<_>>().join("\n"))
         };
         world.files.keys().map(unmarked).collect()

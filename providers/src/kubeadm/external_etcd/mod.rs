@@ -21,7 +21,6 @@ use std::sync::LazyLock;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
-use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
@@ -408,11 +407,10 @@ impl Case {
         recorded.as_ref()?.as_ref()
     }
 
-    /// Returns an annotation value that differs from that of every earlier restart. The kubelet
+    /// Returns a text that differs from that of every earlier restart. The kubelet
     /// restarts a pod only if its manifest changes.
     fn restart_mark(&self) -> String {
-        let digest = sha256_hex(format!("{:?} {}", self.replaced_cas(), self.now).as_bytes());
-        digest[..12].to_owned()
+        format!("{:?} {}", self.replaced_cas(), self.now)
     }
 
     /// Returns the current `--etcd-servers` of each node, and what kubeadm gives the new nodes. A

@@ -55,17 +55,17 @@ fn warns_before_rollback_becomes_impossible() {
     };
     let no_rollback = Some("Rollback to stacked etcd will no longer be possible");
     assert_eq!(summary(0, 0), (0, None));
-    assert_eq!(summary(0, 1), (13, Some("Kubernetes switches to external etcd")));
-    assert_eq!(summary(1, 0), (13, None));
-    assert_eq!(summary(1, 2), (13, no_rollback));
-    assert_eq!(summary(0, 2), (13, no_rollback));
-    assert_eq!(summary(2, 3), (13, None));
+    assert_eq!(summary(0, 1), (9, Some("Kubernetes switches to external etcd")));
+    assert_eq!(summary(1, 0), (9, None));
+    assert_eq!(summary(1, 2), (9, no_rollback));
+    assert_eq!(summary(0, 2), (9, no_rollback));
+    assert_eq!(summary(2, 3), (9, None));
     assert_eq!(summary(3, 4), (0, None));
 }
 
-/// The manifest may still have the earlier annotation, so the same value would not restart it.
+/// The manifest may still have the earlier label, so the same value would not restart it.
 #[test]
-fn repeated_ca_change_gets_a_new_annotation() {
+fn repeated_ca_change_gets_a_new_label() {
     let [from, to] = ["first", "next"].map(|cas| config(&["1"], cas));
     let made = change(&from, &from).after;
     let proposed = propose(&SCHEMA, &to, Some(&made));

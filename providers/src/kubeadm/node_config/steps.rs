@@ -31,6 +31,7 @@ use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
 use crate::kubeadm::health::{Part, Parts, gate};
 use crate::kubeadm::in_effect::{self, Expected, Programs};
+use crate::kubeadm::manifest_edit::ManifestEdit;
 use crate::kubeadm::node::{self, CHANGE_DIR, KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::restart;
 use crate::kubeadm::startup::{self, Change, Stop};
@@ -254,12 +255,8 @@ impl Procedure<'_> {
             if work.regenerated.contains(&component) {
                 steps.push(self.kubeadm(&["init", "phase", "control-plane", component.phase()]));
             }
-            steps.extend(restart::replace_manifest(
-                host,
-                component,
-                &component.manifest(),
-                &restart::relabel("change", self.now),
-            ));
+            steps
+                .push(ManifestEdit::restart(component, &format!("change {}", self.now)).step(host));
         }
         let declared = self.wanted.cluster_fields();
         let mut awaited = work.restarted.clone();
@@ -306,23 +303,10 @@ impl Procedure<'_> {
             steps.extend(self.put_back(KUBELET_CONFIG));
             steps.extend(self.restart_kubelet(self.recorded));
         }
-        let mut edit = restart::relabel("rollback", self.now);
-        // The members may have changed since an interrupted run made the backup. A renewal does not
-        // follow the configuration, so its endpoints may be the older ones.
-        if !self.is_renewal_only {
-            edit = format!("{edit}; {}", restart::set_etcd_servers(&self.etcd_servers().join(",")));
-        }
         // A manifest that was missing has no backup.
         let mut restored = self.work.restarted.clone();
         restored.retain(|component| self.running.listeners.contains_key(component.name()));
-        for &component in &restored {
-            steps.extend(restart::replace_manifest(
-                host,
-                component,
-                &self.backup(&component.manifest()),
-                &edit,
-            ));
-        }
+        steps.extend(restored.iter().map(|component| self.restore_manifest(*component)));
         for &component in &restored {
             let listener = self.current_listener(component);
             // The logs still have the crashes of the failed change.
@@ -342,6 +326,17 @@ impl Procedure<'_> {
         }
         steps.push(node::remove_backups(host));
         Ok(steps)
+    }
+
+    fn restore_manifest(&self, component: Component) -> Step {
+        let mut edit = ManifestEdit::restart(component, &format!("rollback {}", self.now))
+            .restoring(self.backup(&component.manifest()));
+        // The members may have changed since an interrupted run made the backup. A renewal does not
+        // follow the configuration, so its endpoints may be the older ones.
+        if component == Component::ApiServer && !self.is_renewal_only {
+            edit = edit.with_etcd_servers(self.etcd_servers().join(","));
+        }
+        edit.step(self.host())
     }
 
     fn have_certificates_expired(&self) -> bool {

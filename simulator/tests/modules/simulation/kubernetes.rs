@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use quorate_simulator::API_SERVER;
+use quorate_simulator::{API_SERVER, api_server_manifest};
 
 use super::run::Run;
 
@@ -18,7 +18,7 @@ impl Run {
             true => "https://127.0.0.1:2379".to_owned(),
             false => urls.collect::<Vec<_>>().join(","),
         };
-        let manifest = format!("--etcd-servers={urls}\n");
+        let manifest = api_server_manifest(&urls);
         hosts.for_each(|host| self.hosts[host].put(API_SERVER, 0o600, manifest.as_bytes()));
         self.converge().await
     }

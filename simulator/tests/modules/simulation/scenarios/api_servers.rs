@@ -1,7 +1,7 @@
 //! Regression scenarios for clusters that API servers use.
 
 use quorate_engine::world::Op;
-use quorate_simulator::API_SERVER;
+use quorate_simulator::{API_SERVER, api_server_manifest};
 
 use super::*;
 
@@ -69,8 +69,12 @@ async fn api_servers_are_not_left_stopped() {
         Box::pin(async move {
             run.add_control_planes(7..8).await?;
             run.hosts[7].world().files.remove("/etc/kubernetes/manifests/kube-apiserver.yaml");
-            let manifest = b"--etcd-servers=https://10.0.0.15:2379\n";
-            run.hosts[7].put("/etc/kubernetes/kube-apiserver.yaml.stopped", 0o600, manifest);
+            let manifest = api_server_manifest("https://10.0.0.15:2379");
+            run.hosts[7].put(
+                "/etc/kubernetes/kube-apiserver.yaml.stopped",
+                0o600,
+                manifest.as_bytes(),
+            );
             assert_eq!(
                 run.apply(PlanOptions::default(), FOREVER).await?.next(),
                 Some(&NextStep::Restore)
