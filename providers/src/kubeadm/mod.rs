@@ -13,6 +13,7 @@ mod declared;
 mod declared_file;
 pub mod drain;
 pub mod encryption;
+mod existing_nodes;
 mod external_etcd;
 pub mod health;
 pub mod in_effect;

@@ -3,14 +3,16 @@
 use rustc_hash::FxHashMap;
 
 use super::Planner;
+use crate::diag::Diagnostics;
 use crate::plan::{Change, Job, ReplaceOrder, Schedule};
 use crate::provider::machines::{
     Disruption, MachineRollout, ObjectChange, PlannedChanges, Protection,
 };
 
 impl Planner<'_> {
-    /// Adds the protections and the warnings to the plan, and returns the rest of the rollout.
-    pub(super) fn protect_machines(&mut self) -> MachineRollout {
+    /// Adds the protections and the warnings to the plan, reports the errors, and returns the rest
+    /// of the rollout.
+    pub(super) fn protect_machines(&mut self, diagnostics: &mut Diagnostics) -> MachineRollout {
         let registry = &self.inputs.registry;
         let Some(machines) = &registry.machines else { return MachineRollout::default() };
         if self.plan.keeps_objects_and_outputs() {
@@ -28,6 +30,9 @@ impl Planner<'_> {
             self.add_protection(job, protection);
         }
         self.plan.warnings.append(&mut rollout.warnings);
+        for error in rollout.errors.drain(..) {
+            diagnostics.push(error);
+        }
         rollout
     }
 

@@ -397,7 +397,7 @@ impl<'a> Planner<'a> {
         self.create_relocated_first();
         self.remove_filters_first();
         self.protect_member_inputs();
-        let machines = self.protect_machines();
+        let machines = self.protect_machines(diagnostics);
         self.annotate(&tables);
         crate::plan::path_conflicts::check(&self.plan, &self.inputs.registry, diagnostics);
         diagnostics.reported()?;

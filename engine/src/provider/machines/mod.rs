@@ -83,6 +83,8 @@ pub struct MachineRollout {
     pub survey_request: Option<Json>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
+    /// The changes that no order and no protection can make safe. They refuse the plan.
+    pub errors: Vec<Diagnostic>,
 }
 
 /// A dependency that the configuration does not state, such as that of a node on its runtime.

@@ -3,6 +3,7 @@
 
 mod preparation;
 mod removal;
+mod required_programs;
 mod service;
 mod upgrade;
 
@@ -18,6 +19,7 @@ use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::existing_nodes::{self, ExistingNodes, Transition};
 use super::status::Kubernetes;
 use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
 use crate::host::node_programs::effects_of;
@@ -37,9 +39,11 @@ struct SurveyRequest {
 impl Machines for RollingMachines {
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
         let clusters = clusters(plan);
+        let existing = existing_nodes(plan);
         let mut planner = Planner {
             plan,
             clusters: &clusters,
+            existing: &existing,
             static_pod_hosts: static_pod_hosts(plan),
             turns: Vec::new(),
             requests: BTreeMap::new(),
@@ -101,6 +105,7 @@ enum Rank {
 struct Planner<'a> {
     plan: &'a PlannedChanges<'a>,
     clusters: &'a [Rollout],
+    existing: &'a ExistingNodes,
     /// The hosts whose kubelet runs an etcd member.
     static_pod_hosts: Vec<Host>,
     turns: Vec<(Rank, MachineTurn)>,
@@ -156,6 +161,8 @@ impl<'a> Planner<'a> {
     }
 
     fn finish(mut self) -> MachineRollout {
+        let lost_programs = self.check_required_programs();
+        self.result.errors.extend(lost_programs);
         self.result.prerequisites = preparation::prerequisites(self.plan);
         self.turns.sort_by_key(|(rank, _)| *rank);
         self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
@@ -174,6 +181,25 @@ fn is_on(object: &Value, host: &Host) -> bool {
 
 fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {
     &object.addr.block.kind
+}
+
+fn existing_nodes(plan: &PlannedChanges<'_>) -> ExistingNodes {
+    let mut objects = Vec::new();
+    for object in &plan.objects {
+        if existing_nodes::KINDS.contains(&kind(object)) && !object.addr.is_on_lost_host() {
+            objects.push(Transition {
+                addr: object.addr,
+                before: object.before,
+                after: object.after,
+            });
+        }
+    }
+    let covered: BTreeSet<_> = objects.iter().map(|object| object.addr).collect();
+    let stored = (plan.stored)(&existing_nodes::KINDS);
+    for (addr, object) in stored.iter().filter(|(addr, _)| !covered.contains(addr)) {
+        objects.push(Transition { addr, before: Some(object), after: Some(object) });
+    }
+    ExistingNodes::of(&objects)
 }
 
 /// Returns the Kubernetes clusters that the state has, or that the plan begins to manage.

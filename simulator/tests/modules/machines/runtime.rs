@@ -2,6 +2,7 @@
 
 use quorate_engine::scope::Goal;
 use quorate_engine::world::{Requirement, StartRequirement};
+use quorate_simulator::RUNTIME_CONFIG;
 use quorate_transport::fake::HostFault;
 
 use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails, descriptions, with_runtime};
@@ -83,4 +84,31 @@ async fn runtime_package_reaches_no_other_host_after_a_failure() {
     assert_eq!(cluster.bench.plan(&with_version("2.0", "old")).await.disruptions.len(), 4);
     assert_fails(cluster.apply(&with_version("2.0", "broken")).await, &["the unit failed"]);
     assert_eq!(cluster.on_all(|world| !world.done.is_empty()), [false, true, false, false, false]);
+}
+
+/// Returns the configuration with these inputs of `host-preparation`, and without `runtime`.
+fn prepared_with(inputs: &str) -> String {
+    with_runtime("old").replace("runtime =", &format!("{inputs}\n# runtime ="))
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_keep_a_runtime_whose_input_is_deleted() {
+    const NODES: &str = "remain Kubernetes nodes: cp0, cp1, worker0, worker1";
+    let cluster = Cluster::running().await;
+    let forget = "state rm 'module.prepared.host_file.runtime'";
+    let deletion = format!("would delete {RUNTIME_CONFIG}");
+    assert_fails(cluster.apply(&prepared_with("")).await, &[&deletion, NODES, forget]);
+    let stopped = with_runtime("old")
+        + r#"
+        resource "systemd_service" "off" {
+          host    = data.host.node["worker1"]
+          name    = "kubelet.service"
+          running = false
+        }"#;
+    assert_fails(cluster.apply(&stopped).await, &["would stop kubelet", "nodes: worker1."]);
+    assert_eq!(cluster.fakes.steps(), 0);
+
+    let cluster = Cluster::create(&prepared_with(r#"packages = ["containerd.io"]"#)).await;
+    let forget = "state rm 'module.prepared.host_package.this'";
+    assert_fails(cluster.apply(&prepared_with("")).await, &["uninstall containerd", NODES, forget]);
 }
