@@ -1,5 +1,4 @@
-//! The rules for the packages of kubeadm, the kubelet and kubectl. `host_package` changes all hosts
-//! at once, so it must do nothing to them that could stop a cluster.
+//! The rules for the packages of kubeadm, the kubelet and kubectl, which hold on any host.
 
 use std::collections::BTreeMap;
 
@@ -57,10 +56,13 @@ fn is_behind(pin: &str, version: &str) -> bool {
     difference.is_some_and(|(pinned, installed)| pinned < installed)
 }
 
-/// Returns the numbers of a package's version that precede its revision or a wildcard.
+/// Returns the part of a package's version that precedes its revision or a wildcard.
+pub(super) fn release_in(version: &str) -> &str {
+    version.split(['-', '+', '~', '*']).next().unwrap_or_default().trim_end_matches('.')
+}
+
 fn release_numbers(version: &str) -> impl Iterator<Item = u32> {
-    let release = version.split(['-', '+', '~', '*']).next().unwrap_or_default();
-    release.split('.').map_while(|number| number.parse().ok())
+    release_in(version).split('.').map_while(|number| number.parse().ok())
 }
 
 #[cfg(test)]

@@ -9,8 +9,9 @@
 //! ```
 //!
 //! Distributions usually start a service on installation. This resource starts and restarts
-//! nothing; `systemd_service` or `etcd_service` does so once the configuration is in place. Destroy
-//! keeps packages that were already installed, and those of Kubernetes.
+//! nothing; `systemd_service` or `etcd_service` does so once the configuration is in place. On a
+//! Kubernetes node, `kubeadm/machines/package.rs` adds the restart of a new runtime or kubelet.
+//! Destroy keeps packages that were already installed, and those of Kubernetes.
 //!
 //! A plan shows the available version only if the host has package lists, because `apt-get update`
 //! would change the host.
@@ -25,10 +26,10 @@ use quorate_engine::provider::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
+use quorate_engine::world::{Ask, Host, NodeEffect, Op, Query, Reply, Step};
 
 use super::keep_existing::KeepExistingConfig;
-use super::{kubernetes_packages, place, steps};
+use super::{kubernetes_packages, node_programs, place, steps};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::lint::{self, Finding};
@@ -178,7 +179,7 @@ impl Resource for HostPackage {
             let installed = wanted.to_hold().iter().filter(|name| present.contains_key(*name));
             holds = Some(installed.cloned().collect());
         }
-        let steps = wanted.steps(holds, dropped, &missing);
+        let steps = wanted.steps(holds, dropped, &missing, &present);
         let unpinned = missing.into_iter().filter(|name| !wanted.versions.contains_key(*name));
         let planned = Planned { replace, ..Planned::new(after, steps) };
         Ok(with_available_versions(self, planned, unpinned, request.found))
@@ -261,11 +262,13 @@ impl Packages {
         held: Option<Vec<String>>,
         dropped: Vec<String>,
         missing: &[&String],
+        present: &BTreeMap<String, String>,
     ) -> Vec<Step> {
         let stays = |name: &String| missing.is_empty() && self.to_hold().contains(name);
         let (kept, lifted): (Vec<_>, Vec<_>) = held.into_iter().flatten().partition(stays);
         let unheld = self.to_hold().iter().filter(|name| !kept.contains(name)).cloned();
-        let installation = if missing.is_empty() { None } else { Some(self.install(missing)) };
+        let installation =
+            if missing.is_empty() { None } else { Some(self.install(missing, present)) };
         let (install, wait) = installation.unzip();
         let steps = set_hold(&self.host, lifted, false).into_iter();
         let steps = steps.chain(uninstall(&self.host, dropped)).chain(install);
@@ -273,17 +276,24 @@ impl Packages {
     }
 
     /// Returns the steps that install packages and then read their versions from the host.
-    fn install(&self, missing: &[&String]) -> (Step, Step) {
+    fn install(&self, missing: &[&String], present: &BTreeMap<String, String>) -> (Step, Step) {
         let spelled = |name: &&String| match self.versions.get(*name) {
             Some(pin) => format!("{name}={pin}"),
             None => (*name).clone(),
         };
         let packages = missing.iter().map(spelled).collect();
         let what = format!("dpkg lists {}", self.names.join(", "));
-        (
-            Step::on(&self.host, Op::InstallPackages { packages }),
-            steps::wait(&self.host, &what, self.asks(), Duration::from_secs(10)),
-        )
+        let mut install = Step::on(&self.host, Op::InstallPackages { packages });
+        for &name in missing {
+            let Some(program) = node_programs::of_package(name) else { continue };
+            let release = |version: &String| kubernetes_packages::release_in(version).to_owned();
+            install = install.with_effect(NodeEffect::Install {
+                program: program.to_owned(),
+                from: present.get(name).map(release),
+                to: self.versions.get(name).map(release),
+            });
+        }
+        (install, steps::wait(&self.host, &what, self.asks(), Duration::from_secs(10)))
     }
 }
 

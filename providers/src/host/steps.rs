@@ -55,8 +55,7 @@ pub(crate) fn is_plain_wait(step: &Step) -> bool {
     matches!(&step.op, Op::Await { condition: Json::Null, .. })
 }
 
-/// Returns the final replies of the last step, if it was a wait.
+/// Returns the final replies of the last step from [`wait`]. The waits of a turn may follow it.
 pub(crate) fn awaited<'r>(steps: &[Step], replies: &'r [Vec<Reply>]) -> Option<&'r [Reply]> {
-    let Op::Await { .. } = steps.last()?.op else { return None };
-    replies.last().map(Vec::as_slice)
+    replies.get(steps.iter().rposition(is_plain_wait)?).map(Vec::as_slice)
 }

@@ -1,6 +1,7 @@
-//! Gives the changes of a plan their [turns](super::turn): restarts of a container runtime or a
-//! kubelet, upgrades, and removals of nodes.
+//! Gives the changes of a plan their [turns](super::turn): restarts and new packages of a
+//! container runtime or a kubelet, upgrades, and removals of nodes.
 
+mod package;
 mod preparation;
 mod removal;
 mod required_programs;
@@ -67,6 +68,7 @@ impl Machines for RollingMachines {
                 _ => {}
             }
         }
+        planner.replace_remaining_packages();
         planner.describe_successors();
         planner.finish()
     }
@@ -121,6 +123,18 @@ impl<'a> Planner<'a> {
             let mut nodes = rollout.cluster.nodes.iter();
             Some((rollout, nodes.find(|node| node.host.address() == host.address())?))
         })
+    }
+
+    /// Like [`Planner::node_on`], but only for a node that can be expected to work.
+    fn running_node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+        // A restore stops Kubernetes, and must not wait for it.
+        if self.plan.is_part_of_restore {
+            return None;
+        }
+        self.existing.on(host)?;
+        let (rollout, node) = self.node_on(host)?;
+        let is_reinstalled = rollout.joining.iter().any(|new| new.host.address() == host.address());
+        if is_reinstalled { None } else { Some((rollout, node)) }
     }
 
     fn runs_static_pod_member(&self, host: &Host) -> bool {

@@ -13,6 +13,7 @@ use quorate_engine::world::{
     Host, Op, Query, Reply, Requirement, StartRequirement, Step, UnitVerb,
 };
 
+use super::package::FollowingRestart;
 use super::{Planner, Rank, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::steps;
@@ -43,7 +44,7 @@ impl<'a> Planner<'a> {
         }
         let is_down = before.and_then(|before| before.attr("running")?.as_bool()) == Some(false);
         let is_kubelet = program == "kubelet";
-        let action = MachineAction::Restart(vec![program]);
+        let action = MachineAction::Restart(vec![program.clone()]);
         let mut disruption = Disruption::new(host.to_string(), action.clone());
         let mut protection = Protection::default();
         let mut rank = if is_down { Rank::BrokenService } else { Rank::Service };
@@ -91,7 +92,10 @@ impl<'a> Planner<'a> {
                 None => protection.before = before,
             }
         }
-        inputs.extend(self.packages_of(service, &host));
+        for package in self.packages_of(service, &host) {
+            self.replace_package(package, Some(FollowingRestart { program: &program, rank }));
+            inputs.extend(package.apply.map(|(job, _)| job));
+        }
         self.turns.push((rank, MachineTurn { inputs, ..MachineTurn::of(job) }));
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, disruption));
@@ -137,13 +141,14 @@ impl<'a> Planner<'a> {
         self.plan.objects.iter().filter(is_input).collect()
     }
 
-    /// Returns the jobs in a service's module that install packages on its host.
-    fn packages_of(&self, service: &ObjectChange<'_>, host: &Host) -> Vec<Job> {
-        let module =
-            self.plan.objects.iter().filter(|object| object.addr.module == service.addr.module);
-        let packages = module.filter(|object| kind(object) == "host_package");
-        let changes = packages.filter_map(|object| object.apply);
-        changes.filter(|(_, planned)| is_on(&planned.after, host)).map(|(job, _)| job).collect()
+    /// Returns the `host_package` objects in a service's module that are on its host.
+    fn packages_of(&self, service: &ObjectChange<'_>, host: &Host) -> Vec<&'a ObjectChange<'a>> {
+        let is_package = |package: &&ObjectChange<'_>| {
+            kind(package) == "host_package"
+                && package.addr.module == service.addr.module
+                && package.after.is_some_and(|after| is_on(after, host))
+        };
+        self.plan.objects.iter().filter(is_package).collect()
     }
 
     /// Puts a backup before each job that changes a file on `host`, and returns those jobs.
@@ -167,7 +172,12 @@ impl<'a> Planner<'a> {
 
     /// Returns the steps that prove that a node can start a pod. Its running pods, and with them
     /// its readiness, outlive a wrong snapshotter, sandbox image or path of runc.
-    fn test_pod(&self, rollout: &Rollout, node: &NodeHost, attempt: Attempt) -> Vec<Step> {
+    pub(super) fn test_pod(
+        &self,
+        rollout: &Rollout,
+        node: &NodeHost,
+        attempt: Attempt,
+    ) -> Vec<Step> {
         let host = &node.host;
         // The member has added its own.
         if self.runs_static_pod_member(host) {
@@ -193,7 +203,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the cgroup driver of a node's kubelet, unless the host has been reinstalled.
-    fn cgroup_driver(&self, host: &Host) -> Option<String> {
+    pub(super) fn cgroup_driver(&self, host: &Host) -> Option<String> {
         let of_node =
             |node: &Value| if is_on(node, host) { node_config::cgroup_driver(node) } else { None };
         let mut planned = self.plan.objects.iter().filter(|object| kind(object) == "kubeadm_node");
@@ -251,7 +261,7 @@ fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step
 
 /// containerd stays active if its CRI plugin rejects a setting, and the kubelet takes half a minute
 /// to notice. With another cgroup `driver` than the kubelet's, pods fail only minutes later.
-fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step {
+pub(super) fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step {
     let requirements = [StartRequirement::RuntimeRuns]
         .into_iter()
         .chain(driver.map(StartRequirement::RuntimeDriver));

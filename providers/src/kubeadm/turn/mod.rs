@@ -19,12 +19,12 @@ use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDra
 use quorate_engine::world::{Host, Reply, Step};
 
 use self::survey::ApiServer;
-use super::declared::release_of;
 use super::drain::cordon::{Cordon, Ready, Scheduling};
 use super::health::{Part, Parts, gate};
 use super::node::API_SERVER;
 use super::{drain, restart};
 use crate::kube::taint::CONTROL_PLANE_TAINT;
+use crate::kube::version::minor_of;
 
 pub use self::survey::{NodeHost, Nodes, Survey};
 
@@ -100,8 +100,7 @@ impl Rollout {
                 let has = |name: &str| programs.iter().any(|program| program == name);
                 // A kubelet must not take over the pods of another minor version.
                 // (kubernetes.io: "Version Skew Policy")
-                let minor = |version: &str| release_of(version).ok().map(|release| release.minor());
-                let is_new_minor = has("kubelet") && minor(from) != minor(to);
+                let is_new_minor = has("kubelet") && minor_of(from) != minor_of(to);
                 // Such a kubelet can also recreate the static pods, as 1.34's does after 1.33's.
                 let restarts_static_pods = is_new_minor && node.is_control_plane;
                 (is_new_minor, has(API_SERVER) || restarts_static_pods)

@@ -112,3 +112,44 @@ async fn nodes_keep_a_runtime_whose_input_is_deleted() {
     let forget = "state rm 'module.prepared.host_package.this'";
     assert_fails(cluster.apply(&prepared_with("")).await, &["uninstall containerd", NODES, forget]);
 }
+
+fn with_package(name: &str, version: &str) -> String {
+    prepared_with(&format!(
+        "packages = [{name:?}]\npackage_versions = {{ {name:?} = {version:?} }}"
+    ))
+}
+
+#[tokio::test(start_paused = true)]
+async fn package_is_proven_on_one_node_at_a_time_even_after_a_failure() {
+    for (package, old, new, program) in [
+        ("containerd.io", "2.1.4-1", "2.2.0-1", "containerd"),
+        ("kubelet", "1.34.1", "1.34.2", "kubelet"),
+    ] {
+        let cluster = Cluster::create(&with_package(package, old)).await;
+        let hcl = with_package(package, new);
+        let expected: Vec<_> =
+            MACHINES[1..].iter().map(|name| format!("{name} restarts {program}")).collect();
+        assert_eq!(descriptions(&cluster.bench.plan(&hcl).await.disruptions), expected);
+
+        // The step after the installation fails, in this run and in the next.
+        for earlier_steps in [1, 0] {
+            cluster.host("cp0").fault(earlier_steps, HostFault::Fail);
+            assert_fails(cluster.apply(&hcl).await, &["No later node has got the package"]);
+            let has_new = cluster.on_all(|world| world.packages.values().any(|found| found == new));
+            assert_eq!(has_new, [false, true, false, false, false]);
+        }
+        assert_eq!(descriptions(&cluster.bench.apply(&hcl).await.disruptions), expected);
+        assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_package_gets_a_new_minor_version_after_the_api_servers_and_a_drain() {
+    let cluster = Cluster::create(&with_package("kubelet", "1.33.4-1.1")).await;
+    let ahead = cluster.apply(&with_package("kubelet", "1.35.*")).await;
+    assert_fails(ahead, &["would get kubelet 1.35, but the API server on cp0 has 1.34.1"]);
+    let planned = cluster.bench.apply(&with_package("kubelet", "1.34.1-1.1")).await;
+    let first = "cp0 is drained (0 pods) and upgrades kubelet from 1.33.4 to 1.34.1";
+    assert_eq!(descriptions(&planned.disruptions)[0], first);
+    cluster.assert_undisturbed();
+}
