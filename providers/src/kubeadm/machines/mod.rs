@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::existing_nodes::{self, ExistingNodes, Transition};
+use super::node::sets_up_node;
 use super::status::Kubernetes;
 use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
 use crate::host::node_programs::effects_of;
@@ -64,7 +65,10 @@ impl Machines for RollingMachines {
                 "kubeadm_join" if object.addr.is_on_lost_host() => {
                     planner.remove_returned_node(object)
                 }
-                "kubeadm_join" => planner.remove_node(object),
+                "kubeadm_join" => {
+                    planner.register_again(object);
+                    planner.remove_node(object);
+                }
                 _ => {}
             }
         }
@@ -96,8 +100,12 @@ enum Rank {
     BrokenService,
     /// The components need a runtime that works.
     Service,
+    /// New members and CAs of etcd. The changes of the nodes' own settings refer to them.
+    EtcdSettings,
     /// See [`quorate_engine::provider::Planned::rollout_rank`].
     Settings(u8),
+    /// A worker can ask for this repair, and must not hold up a renewal by letting it fail.
+    Registration,
     /// The new release may need the new runtime.
     Upgrade,
     /// Evicted pods need the other nodes, and a blocked drain should hold up nothing else.
@@ -155,10 +163,29 @@ impl<'a> Planner<'a> {
         let Some((job, planned)) = object.apply else { return };
         if let Some(rank) = planned.rollout_rank {
             self.turns.push((Rank::Settings(rank), MachineTurn::of(job)));
+        } else if self.restarts_node(&planned.steps) {
+            self.turns.push((Rank::EtcdSettings, MachineTurn::of(job)));
         }
         for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
             self.describe_restarts(object, job, steps);
         }
+    }
+
+    /// Orders and describes a `kubeadm_join` that restarts its kubelet to get a new Node object.
+    fn register_again(&mut self, join: &ObjectChange<'_>) {
+        let Some((job, planned)) = join.apply else { return };
+        if planned.steps.iter().any(sets_up_node) || !self.restarts_node(&planned.steps) {
+            return;
+        }
+        self.turns.push((Rank::Registration, MachineTurn::of(job)));
+        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
+            self.describe_restarts(join, job, steps);
+        }
+    }
+
+    fn restarts_node(&self, steps: &[Step]) -> bool {
+        let restarts = steps.iter().filter(|step| restarted_program(step).is_some());
+        restarts.filter_map(|step| step.host.as_ref()).any(|host| self.node_on(host).is_some())
     }
 
     /// Records what steps on one host restart.

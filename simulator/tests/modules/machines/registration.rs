@@ -1,9 +1,10 @@
 //! The address, the taints and the kubelet flags of nodes.
 
 use quorate_engine::world::{EffectRequirement, Requirement};
+use quorate_transport::fake::HostFault;
 use serde_json::json;
 
-use super::{Cluster, NONE, assert_fails, without};
+use super::{Cluster, NONE, assert_fails, descriptions, without};
 use crate::control_plane::read;
 use crate::nodes::{finding, status};
 use crate::text;
@@ -107,6 +108,19 @@ async fn node_without_its_object_is_registered_again() {
         assert_eq!(finding(&status(&cluster.bench).await, "node_not_ready"), "");
         assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_are_registered_again_one_at_a_time() {
+    let cluster = Cluster::running().await;
+    for name in ["worker0", "worker1"] {
+        cluster.simulation.kubernetes(|kubernetes| kubernetes.delete_node(name));
+    }
+    let order = descriptions(&cluster.bench.plan(&without(&[])).await.disruptions);
+    assert_eq!(order, ["worker0 restarts kubelet", "worker1 restarts kubelet"]);
+    cluster.host("worker0").fault(0, HostFault::Fail);
+    cluster.apply(&without(&[])).await.unwrap_err();
+    assert_eq!(cluster.host("worker1").world().done, []);
 }
 
 #[tokio::test(start_paused = true)]
