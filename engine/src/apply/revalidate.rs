@@ -1,7 +1,7 @@
 //! Locks the hosts of a plan, and checks under these locks that the plan is still safe.
 //!
 //! Hours can pass between plan and apply, with a saved plan or at an open prompt. So the members
-//! are probed again, and the checks of clocks, of deleted files and of restarts are repeated.
+//! and the nodes are probed again, and the checks of clocks, deletions and restarts are repeated.
 //! [`super::apply`] accepts only a [`Revalidated`] plan, so no command can skip this step.
 
 #![expect(clippy::disallowed_methods, reason = "waits have a timeout")]
@@ -103,12 +103,13 @@ pub async fn revalidate(
     // Only modules in which the plan issues a certificate count. Otherwise one wrong clock would
     // block every cluster.
     let certificate_hosts = clocks::relevant_hosts(plan, registry, |_| false);
-    let ((), (), shared, unstartable, assumptions) = tokio::join!(
+    let ((), (), shared, unstartable, assumptions, machines) = tokio::join!(
         query_clocks(&certificate_hosts, context, &mut clock_readings),
         files_in_use::check(&planning, registry, context.look, &mut errors),
         shared_files::check(plan, state.state(), observed, registry, context.look),
         check_restarts(run.inputs, plan, context.look),
         check_assumptions(run, &planning, observed, state.state(), context),
+        check_machines(&planning, observed, registry, context),
     );
     errors.extend_with(clock_readings.clock_skew.refusal(|_| true));
     errors.extend_with(shared.refusal);
@@ -122,6 +123,7 @@ pub async fn revalidate(
         return Err(Rejection::Blocked(first.into(), errors.collect()));
     }
     assumptions?;
+    machines?;
     check_returned_machines(plan, observed, context).await?;
     // A new plan skips a host that has failed since, and can still change the others.
     if let Some(failure) = shared.failures.first() {
@@ -129,6 +131,35 @@ pub async fn revalidate(
         return Err(Rejection::Stale(stale_plan_error(detail).into()));
     }
     Ok(Revalidated { planning, schedule })
+}
+
+/// Checks that no machine has failed that worked when the plan chose its turns.
+///
+/// The gates of a turn would stop the run only halfway, and an upgrade cannot be undone from there.
+async fn check_machines(
+    planning: &Planning,
+    observed: &Observed,
+    registry: &Registry,
+    context: ObserveContext<'_>,
+) -> Result<(), Rejection> {
+    let Some(machines) = &registry.machines else { return Ok(()) };
+    let Some(request) = &planning.survey_request else { return Ok(()) };
+    let Some(survey) = &observed.survey else { return Ok(()) };
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let failures = machines.failures_since(context.look, request, survey).await;
+        if failures.is_empty() {
+            return Ok(());
+        }
+        if Instant::now() >= deadline {
+            let list: String = failures.iter().map(|failure| format!("\n  - {failure}")).collect();
+            let detail = format!(
+                "Kubernetes has changed since the plan was made:{list}\nNothing was changed."
+            );
+            return Err(Rejection::Stale(stale_plan_error(detail).into()));
+        }
+        sleep(PROBE_INTERVAL).await;
+    }
 }
 
 /// Checks that each returned host is still the machine whose files the plan may delete.

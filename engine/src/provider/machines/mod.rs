@@ -30,6 +30,10 @@ pub trait Machines: Send + Sync {
     /// Answers [`MachineRollout::survey_request`].
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json;
 
+    /// Reads the machines again, and describes each failure that the `survey` does not have, such
+    /// as `cp1 has become unreachable`.
+    async fn failures_since(&self, look: &dyn Look, request: &Json, survey: &Json) -> Vec<String>;
+
     /// Evaluates a wait that a [`Protection`] added. Returns `None` for other steps.
     fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus>;
 }

@@ -35,6 +35,9 @@ pub struct RollingMachines;
 struct SurveyRequest {
     cluster: Nodes,
     selected: BTreeSet<String>,
+    /// True if programs may stop without a failure: those that an interrupted run has told to
+    /// restart, or all API servers during a restore.
+    expects_restarts: bool,
 }
 
 #[async_trait::async_trait]
@@ -80,10 +83,21 @@ impl Machines for RollingMachines {
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut surveys = BTreeMap::new();
-        for (name, SurveyRequest { cluster, selected }) in requests {
+        for (name, SurveyRequest { cluster, selected, .. }) in requests {
             surveys.insert(name, Survey::take(look, &cluster, &selected).await);
         }
         json!(surveys)
+    }
+
+    async fn failures_since(&self, look: &dyn Look, request: &Json, survey: &Json) -> Vec<String> {
+        let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
+        let mut failures = Vec::new();
+        for (name, request) in requests.iter().filter(|(_, request)| !request.expects_restarts) {
+            if let Ok(survey) = Survey::deserialize(&survey[name]) {
+                failures.extend(survey.later_failures(look, &request.cluster).await);
+            }
+        }
+        failures
     }
 
     fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
@@ -150,7 +164,13 @@ impl<'a> Planner<'a> {
     }
 
     fn request_survey(&mut self, Rollout { cluster, .. }: &Rollout, node: &NodeHost) {
-        let new = || SurveyRequest { cluster: cluster.clone(), selected: BTreeSet::new() };
+        let plan = self.plan;
+        let new = || SurveyRequest {
+            cluster: cluster.clone(),
+            selected: BTreeSet::new(),
+            expects_restarts: plan.is_part_of_restore
+                || plan.objects.iter().any(|object| object.is_unfinished),
+        };
         let request = self.requests.entry(cluster.name.clone()).or_insert_with(new);
         // The state does not list the node of a lost host.
         request.cluster.add(node.clone());

@@ -139,6 +139,46 @@ impl Survey {
         survey
     }
 
+    /// Observes the control plane nodes again, and describes what has failed since this survey.
+    ///
+    /// Workers are left out. No turn depends on another worker's report, and one that lies must not
+    /// be able to make every plan stale.
+    pub(in crate::kubeadm) async fn later_failures(
+        &self,
+        look: &dyn Look,
+        cluster: &Nodes,
+    ) -> Vec<String> {
+        let reached =
+            cluster.control_planes().filter(|node| self.api_server(node) != ApiServer::Unreachable);
+        let mut failures = Vec::new();
+        for node in reached {
+            failures.push(async move { self.later_failure(node, observe(look, &node.host).await) });
+        }
+        join_all(failures).await.into_iter().flatten().collect()
+    }
+
+    fn later_failure(&self, node: &NodeHost, health: Option<NodeHealth>) -> Option<String> {
+        let name = &node.name;
+        let Some(health) = health else { return Some(format!("{name} has become unreachable")) };
+        if self.api_server(node) == ApiServer::Ready {
+            match &health.api_server {
+                None => return Some(format!("{name} no longer has an API server")),
+                Some(Readiness::NotReady(why)) => {
+                    return Some(format!("the API server on {name} is no longer ready: {why}"));
+                }
+                Some(Readiness::Ready | Readiness::Unknown(_)) => {}
+            }
+        }
+        let failed_before = self.failing(node);
+        // A lease has no holder for some seconds whenever its leader changes.
+        let mut own_parts = health.parts.iter().filter(|(part, _)| !part.is_shared());
+        own_parts.find_map(|(part, verdict)| {
+            let why = verdict.readiness.failure()?;
+            let is_new = !failed_before.contains(part);
+            is_new.then(|| format!("{name} now fails the check `{}`: {why}", part.name()))
+        })
+    }
+
     fn add_health(&mut self, cluster: &Nodes, node: &NodeHost, health: Option<NodeHealth>) {
         let api_server = match health.as_ref().map(|health| &health.api_server) {
             None => ApiServer::Unreachable,

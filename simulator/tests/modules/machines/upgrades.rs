@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::scope::Goal;
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::world::{Op, Reply};
 use quorate_simulator::API_SERVER;
 use quorate_transport::fake::HostFault;
@@ -143,6 +143,24 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
     assert_contains(&manifest, "--encryption-provider-config");
     assert_eq!(read(&cluster.host("cp1"), API_SERVER), manifest.replace(OLD, NEW));
     assert_eq!(cluster.bench.plan(&at(NEW)).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn saved_plan_is_stale_once_a_control_plane_node_has_broken() {
+    for (manifest, cause) in [
+        (API_SERVER, "the API server on cp1 is no longer ready"),
+        (SCHEDULER, "cp1 now fails the check `kube-scheduler`"),
+    ] {
+        let cluster = Cluster::before_upgrade().await;
+        let pending = cluster.bench.make_plan(&at(NEW), &PlanOptions::default()).await.unwrap();
+        let saved = cluster.bench.save_plan(pending);
+        let node = cluster.host("cp1");
+        node.put(manifest, 0o600, format!("{}# broken\n", read(&node, manifest)).as_bytes());
+        let pending = cluster.bench.load_plan(&saved).unwrap();
+        let refused = cluster.bench.apply_plan(pending).await.map_err(|errors| text(&errors));
+        assert_fails(refused, &["Plan is stale", cause]);
+        assert_eq!(cluster.fakes.steps(), 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]
