@@ -85,6 +85,14 @@ impl Simulation {
     pub fn kubernetes(&self, change: impl FnOnce(&mut Kubernetes)) {
         change(&mut self.inner().kubernetes);
     }
+
+    /// Returns the names of the Node objects that have a host, in order.
+    pub fn node_names(&self) -> Vec<String> {
+        let inner = self.inner();
+        let names: BTreeSet<_> =
+            inner.kubernetes.registered().map(|(_, node)| &node.name).collect();
+        names.into_iter().cloned().collect()
+    }
 }
 
 impl Kubernetes {

@@ -119,7 +119,6 @@ impl Resource for KubeadmJoin {
         let cluster_object = cluster_of(request.config);
         let cluster = ControlPlaneAttrs::read(cluster_object)?;
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
-        // The `kubeadm_cluster` deletes the Node objects of control plane nodes itself.
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
         let found = Node::found_flags(Node::of(request.proposed).found_flags());
         let computed = [
@@ -172,7 +171,7 @@ impl Resource for KubeadmJoin {
         Ok(planned)
     }
 
-    /// `machines/removal.rs` adds the drain, and the deletion of a worker's Node object.
+    /// `machines/removal.rs` adds the drain, and the deletion of the Node object.
     ///
     /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
     /// certificates and data of an etcd member on the same host.

@@ -42,6 +42,7 @@ impl Planner<'_> {
         let stored = self.stored.get(&object.addr);
         ObjectChange {
             addr: &object.addr,
+            job: Job::Object(index),
             before: change.before(),
             after: change.after(),
             apply: change.planned().map(|planned| (Job::Object(index), planned)),

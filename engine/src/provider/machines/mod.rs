@@ -56,6 +56,8 @@ pub struct PlannedChanges<'a> {
 pub struct ObjectChange<'a> {
     /// The address of the object.
     pub addr: &'a InstanceAddr,
+    /// The job that changes or deletes the object, even if that has no steps.
+    pub job: Job,
     /// The refreshed object, if it exists.
     pub before: Option<&'a Value>,
     /// The planned object, unless it is removed.

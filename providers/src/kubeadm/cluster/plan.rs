@@ -7,7 +7,7 @@ use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{PlanRequest, Planned, Refusal};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Host, Step};
+use quorate_engine::world::{Content, Host};
 
 use super::encryption::{self, EncryptionAttrs};
 use super::init::Init;
@@ -96,11 +96,6 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         case.initialize(name, &mut planned)?;
     } else if !case.nodes.is_empty() {
         case.follow(&mut planned);
-    }
-    if case.runs_kubeadm()
-        && let Some(via) = ControlPlaneAttrs::of(&planned.after).via()
-    {
-        planned.steps.extend(case.delete_removed_nodes(&via));
     }
     if case.runs_kubeadm() {
         case.check_captured_files()?;
@@ -197,18 +192,6 @@ impl Case<'_> {
         let with_keys = self.nodes.iter().find(|(_, node)| node.has_ca());
         let (name, _) = with_keys.or(self.nodes.first_key_value())?;
         Some(name)
-    }
-
-    /// Deletes the control plane nodes that the configuration no longer lists.
-    /// `machines/removal.rs` adds their drains.
-    fn delete_removed_nodes(&self, via: &Host) -> Vec<Step> {
-        // The keys of `control_planes` name hosts, and need not be the names of their Nodes.
-        if !is_managed(self.prior) {
-            return Vec::new();
-        }
-        let stored = ControlPlaneAttrs::of(self.prior).nodes().unwrap_or_default();
-        let removed = stored.keys().filter(|name| !self.wanted.nodes.contains_key(*name));
-        removed.map(|name| node::delete(via, name)).collect()
     }
 
     /// Returns true if the job must end by capturing the version that an upgrade gives the nodes.

@@ -280,6 +280,9 @@ fn clusters(plan: &PlannedChanges<'_>) -> Vec<Rollout> {
         let cluster = clusters.entry(planned.name.clone()).or_insert_with(empty);
         for node in planned.nodes {
             if new_hosts.contains(&node.host) {
+                if planned.untainted.contains(&node.name) {
+                    cluster.untainted.push(node.name.clone());
+                }
                 joining.entry(cluster.name.clone()).or_default().push(node);
             } else {
                 cluster.add(node);

@@ -1,15 +1,19 @@
 //! Drains the nodes that a plan removes, and keeps an API server while they leave.
+//!
+//! A node leaves in the job that destroys its `kubeadm_join`. That job follows all joins that do
+//! not need the node's name or machine, so that a successor can take its pods.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::machines::{
     Disruption, MachineAction, MachineTurn, ObjectChange, PlannedChanges, Protection,
 };
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Step};
 
 use super::{Planner, Rank, is_on, kind};
 use crate::host::steps;
-use crate::kubeadm::cluster::{self, is_managed};
+use crate::kubeadm::cluster::{self, ControlPlaneAttrs, is_managed};
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
 use crate::kubeadm::{join, node};
@@ -40,19 +44,20 @@ pub(super) fn leaving_nodes(object: &ObjectChange<'_>) -> Vec<NodeHost> {
         return Vec::new();
     }
     if object.destroy.is_none() {
-        nodes.retain(|node| position_of_deletion(object, node).is_some());
+        nodes.retain(|node| is_taken_off_list(object, node));
     }
     nodes
 }
 
-/// Returns the index of the step in which a `kubeadm_cluster` deletes a Node object.
-fn position_of_deletion(object: &ObjectChange<'_>, node: &NodeHost) -> Option<usize> {
-    if kind(object) != cluster::KIND {
-        return None;
-    }
-    let (_, planned) = object.apply?;
-    let deletion = node::delete(&node.host, &node.name).op;
-    planned.steps.iter().position(|step| step.op == deletion)
+/// Returns true if a `kubeadm_cluster` no longer lists one of its recorded nodes.
+fn is_taken_off_list(object: &ObjectChange<'_>, node: &NodeHost) -> bool {
+    let Some(after) = object.after else { return false };
+    kind(object) == cluster::KIND && is_managed(after) && !lists(after, node)
+}
+
+/// Returns true if a `kubeadm_cluster` has a node of the same name.
+fn lists(cluster: &Value, node: &NodeHost) -> bool {
+    ControlPlaneAttrs::of(cluster).nodes().is_some_and(|nodes| nodes.contains_key(&node.name))
 }
 
 impl<'a> Planner<'a> {
@@ -61,68 +66,115 @@ impl<'a> Planner<'a> {
         self.clusters.iter().find(|rollout| rollout.cluster.name == name)
     }
 
-    /// Drains the nodes whose Node objects a `kubeadm_cluster` deletes.
+    /// Deletes the Node objects of the control plane nodes that leave without a step on their
+    /// hosts, because those are lost or reinstalled, or because the nodes were imported.
     pub(super) fn remove_control_plane_nodes(&mut self, object: &ObjectChange<'_>) {
         let Some(rollout) = self.cluster_of(object) else { return };
-        let Some((job, _)) = object.apply else { return };
+        let Some((job, planned)) = object.apply else { return };
         self.uncordon_nodes_that_stay(rollout, object);
-        let nodes = leaving_nodes(object);
-        let first = nodes.iter().filter_map(|node| position_of_deletion(object, node)).min();
-        let Some(position) = first else { return };
-        let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
+        let Some(via) = ControlPlaneAttrs::of(&planned.after).via() else { return };
+        let mut nodes = leaving_nodes(object);
+        nodes.retain(|node| !self.is_join_destroyed(object, node));
         let mut before = Vec::new();
         for node in &nodes {
             self.request_survey(rollout, node);
-            let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
-            // A successor joins after this job. The node's own removal has the gate in any case.
-            if !has_successor && !self.plan.unusable.contains(&node.host) {
-                before.extend(turn.gate);
+            let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            // A successor joins only after this job, and a lost host cannot be asked.
+            let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
+            if has_successor || self.plan.unusable.contains(&node.host) {
+                turn.gate = None;
             }
-            before.extend(turn.drain);
+            before.extend(turn.before_stop());
             self.describe_removal(object, job, turn.disruption);
         }
-        self.protect_removal(
-            job,
-            Protection { position, before, ..Protection::default() },
-            Vec::new(),
-        );
+        if !before.is_empty() {
+            self.order_removal(job, Vec::new());
+        }
+        before.extend(nodes.iter().map(|node| node::delete(&via, &node.name)));
+        // The job may first have to rebuild the API server that gets these requests.
+        let position = planned.steps.len();
+        self.result
+            .protections
+            .push((job, Protection { position, before, ..Protection::default() }));
+    }
+
+    /// Returns true if the plan has steps that destroy the `kubeadm_join` of a cluster's node.
+    fn is_join_destroyed(&self, cluster: &ObjectChange<'_>, node: &NodeHost) -> bool {
+        let joins = self.module_of(cluster).filter(|object| kind(object) == "kubeadm_join");
+        let mut current = joins.filter(|join| join.addr.deposed.is_none()).flat_map(leaving_nodes);
+        current.any(|leaving| leaving.name == node.name)
+    }
+
+    fn module_of<'o>(
+        &'o self,
+        object: &'o ObjectChange<'_>,
+    ) -> impl Iterator<Item = &'o ObjectChange<'a>> {
+        self.plan.objects.iter().filter(|other| other.addr.module == object.addr.module)
     }
 
     /// Protects the removal of a `kubeadm_join`.
     pub(super) fn remove_node(&mut self, object: &ObjectChange<'_>) {
         let Some(rollout) = self.cluster_of(object) else { return };
         self.uncordon_nodes_that_stay(rollout, object);
-        let Some((job, _)) = object.destroy else { return };
+        let Some((job, _)) = object.destroy else {
+            return self.finish_removal_from_lost_host(rollout, object);
+        };
         let Some(node) = &leaving_nodes(object).pop() else { return };
         self.request_survey(rollout, node);
-        let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+        let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
         let mut protection = Protection::default();
-        if !self.plan.unusable.contains(&node.host) {
-            protection.before.extend(turn.gate);
-            // That would stop the member too.
-            if !self.runs_static_pod_member(&node.host) {
-                protection.cleanup.push(stop_pods(&node.host));
-            }
+        let is_usable = !self.plan.unusable.contains(&node.host);
+        if !is_usable {
+            turn.gate = None;
         }
-        if !self.is_drained_elsewhere(object, node) {
-            match object.apply {
-                // The successor's join deletes the Node object, and takes its name.
-                Some((successor, _)) if object.is_created_first => {
-                    let before = turn.drain.into_iter().collect();
-                    self.protect_removal(
-                        successor,
-                        Protection { before, ..Protection::default() },
-                        Vec::new(),
-                    );
-                }
-                _ => {
-                    protection.before.extend(turn.drain);
-                    protection.cleanup.extend(self.delete_node(rollout, node));
-                }
+        // That would stop the member too.
+        if is_usable && !self.runs_static_pod_member(&node.host) {
+            protection.cleanup.push(stop_pods(&node.host));
+        }
+        match object.apply {
+            // An earlier run has drained the node, and given its name to the successor.
+            _ if object.addr.deposed.is_some() => turn.drain = None,
+            // The successor's join deletes the Node object, and takes its name.
+            Some((successor, _)) if object.is_created_first => {
+                let before = Vec::from_iter(turn.drain.take());
+                self.protect_removal(
+                    successor,
+                    Protection { before, ..Protection::default() },
+                    Vec::new(),
+                );
             }
+            _ => protection.cleanup.extend(self.delete_node(rollout, node)),
+        }
+        protection.before = turn.before_stop();
+        if object.addr.deposed.is_none() {
             self.describe_removal(object, job, turn.disruption);
         }
-        self.protect_removal(job, protection, self.removals_of_preparation(&node.host));
+        let precedes = self.removals_of_preparation(&node.host);
+        // A node that cannot be drained still runs pods, so it needs a turn too.
+        if is_usable && self.existing.cluster_remains(&rollout.cluster.name) {
+            self.order_removal(job, precedes);
+            return self.result.protections.push((job, protection));
+        }
+        self.protect_removal(job, protection, precedes);
+    }
+
+    /// Deletes the Node object of a control plane node whose host was lost after an interrupted run
+    /// had taken the node off its cluster's list.
+    fn finish_removal_from_lost_host(&mut self, rollout: &Rollout, join: &ObjectChange<'_>) {
+        if join.after.is_some() {
+            return;
+        }
+        let Some(node) = recorded_nodes(join).pop() else { return };
+        if !node.is_control_plane || !self.plan.unusable.contains(&node.host) {
+            return;
+        }
+        let cluster = self.module_of(join).find(|object| kind(object) == cluster::KIND);
+        let Some(cluster) = cluster else { return };
+        if cluster.before.into_iter().chain(cluster.after).any(|version| lists(version, &node)) {
+            return;
+        }
+        let cleanup = Vec::from_iter(self.delete_node(rollout, &node));
+        self.result.protections.push((join.job, Protection { cleanup, ..Protection::default() }));
     }
 
     /// Protects the removal of a `kubeadm_join` from a lost host that is back. Its kubelet has
@@ -155,29 +207,17 @@ impl<'a> Planner<'a> {
         self.protect_removal(job, protection, self.removals_of_preparation(&node.host));
     }
 
-    /// Returns true if the `kubeadm_cluster` drains a node, or if its successor's join has done so.
-    fn is_drained_elsewhere(&self, object: &ObjectChange<'_>, node: &NodeHost) -> bool {
-        let mut module =
-            self.plan.objects.iter().filter(|other| other.addr.module == object.addr.module);
-        object.addr.deposed.is_some()
-            || module.any(|other| position_of_deletion(other, node).is_some())
-    }
-
-    /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again, as it may
-    /// have since an interrupted run deleted a control plane node.
+    /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again.
     fn delete_node(&mut self, rollout: &Rollout, node: &NodeHost) -> Option<Step> {
         let name = &node.name;
-        if node.is_control_plane {
-            let mut staying = rollout
-                .cluster
-                .control_planes()
-                .filter(|other| !rollout.leaving.contains(&other.name));
-            let via = staying.find(|other| Some(&other.host) == rollout.via())?;
-            return Some(node::delete(&via.host, name));
-        }
-        let rebuilt = rollout.joining.iter().find(|node| node.is_control_plane);
-        if let Some(via) = rollout.via().or(rebuilt.map(|node| &node.host)) {
+        let via = if node.is_control_plane { rollout.staying_via() } else { rollout.via() };
+        let successor = rollout.joining.iter().find(|node| node.is_control_plane);
+        if let Some(via) = via.or(successor.map(|node| &node.host)) {
             return Some(node::delete(via, name));
+        }
+        // The API goes with the last control plane node.
+        if node.is_control_plane && !self.existing.cluster_remains(&rollout.cluster.name) {
+            return None;
         }
         let detail =
             format!("No API server is ready, so the Node object of {name} is not deleted.");
@@ -215,11 +255,14 @@ impl<'a> Planner<'a> {
     fn protect_removal(&mut self, job: Job, protection: Protection, precedes: Vec<Job>) {
         // Otherwise there is nothing to keep, as when all nodes are destroyed.
         if !protection.before.is_empty() || !precedes.is_empty() {
-            let follows = setups(self.plan).map(|(job, _)| job).collect();
-            self.turns
-                .push((Rank::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
+            self.order_removal(job, precedes);
         }
         self.result.protections.push((job, protection));
+    }
+
+    fn order_removal(&mut self, job: Job, precedes: Vec<Job>) {
+        let follows = setups(self.plan).map(|(job, _)| job).collect();
+        self.turns.push((Rank::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
     }
 
     /// Shows when new nodes join a cluster that others leave, since its capacity depends on that.

@@ -16,7 +16,7 @@ use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChang
 use quorate_engine::value::Value;
 use quorate_engine::world::{Op, Step};
 
-use super::{Planner, Rank, kind, rollout_of};
+use super::{Planner, Rank, kind, removal, rollout_of};
 use crate::kubeadm::cluster;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::node_config::upgrade::{KubeadmUpgrade, NodeUpgrade, is_behind};
@@ -191,6 +191,9 @@ fn missing_node(cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
 }
 
 fn changes_hosts(object: &ObjectChange<'_>) -> bool {
+    if !removal::leaving_nodes(object).is_empty() {
+        return true;
+    }
     let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
     object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
 }

@@ -183,10 +183,20 @@ impl Rollout {
 
     /// Returns the host whose API server gets the requests, or `None` if all are known to be down.
     pub(super) fn via(&self) -> Option<&Host> {
+        self.best_api_server(self.cluster.control_planes())
+    }
+
+    /// Like [`Rollout::via`], for a request that follows the stop of a control plane node.
+    pub(super) fn staying_via(&self) -> Option<&Host> {
+        let control_planes = self.cluster.control_planes();
+        self.best_api_server(control_planes.filter(|node| !self.leaving.contains(&node.name)))
+    }
+
+    fn best_api_server<'n>(&self, nodes: impl Iterator<Item = &'n NodeHost>) -> Option<&'n Host> {
         let is_usable =
             |node: &&NodeHost| self.survey.may_serve(node) || self.repaired.contains(&node.name);
-        let usable = self.cluster.control_planes().filter(is_usable);
-        let best = usable
+        let best = nodes
+            .filter(is_usable)
             .min_by_key(|node| (self.survey.api_server(node), self.leaving.contains(&node.name)));
         best.map(|node| &node.host)
     }
@@ -256,8 +266,7 @@ impl Rollout {
     }
 
     fn has_room_for_pods_of(&self, node: &NodeHost, own: &Scheduling) -> bool {
-        let is_successor = |other: &NodeHost| !other.is_control_plane && other.host != node.host;
-        if !node.is_control_plane && self.joining.iter().any(is_successor) {
+        if self.joining.iter().any(|other| self.can_succeed(other, node)) {
             return true;
         }
         let own_name = self.survey.registered_name(node);
@@ -281,6 +290,20 @@ impl Rollout {
             .filter(|(name, _)| !may_be_dead(name))
             .filter(|(_, other)| other.taints.iter().all(is_tolerated))
             .any(|(name, other)| self.takes_pods(name, other))
+    }
+
+    /// Returns true if a joining node takes the pods of another one.
+    fn can_succeed(&self, joining: &NodeHost, node: &NodeHost) -> bool {
+        if joining.host.address() == node.host.address() {
+            return false;
+        }
+        if !node.is_control_plane {
+            return !joining.is_control_plane;
+        }
+        // Only a removal waits for the joins, and not for one that needs the node's name.
+        self.leaving.contains(&node.name)
+            && joining.name != node.name
+            && self.cluster.untainted.contains(&joining.name)
     }
 
     fn takes_pods(&self, name: &str, node: &Scheduling) -> bool {

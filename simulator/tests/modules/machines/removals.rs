@@ -1,10 +1,12 @@
 //! Nodes that leave the configuration.
 
 use quorate_engine::scope::PlanOptions;
+use quorate_engine::world::Op;
 use quorate_simulator::API_SERVER;
 use quorate_transport::fake::HostFault;
 
-use super::{Cluster, assert_fails, descriptions, without};
+use super::{CONTAINERD, Cluster, assert_fails, descriptions, without};
+use crate::cluster::healthy_host;
 use crate::text;
 
 #[tokio::test(start_paused = true)]
@@ -80,6 +82,29 @@ async fn only_worker_is_drained_after_its_successor_has_joined() {
     let order = ["worker1 joins", "worker0 is drained (1 pod) and leaves"];
     assert_eq!(descriptions(&planned.disruptions), order);
     assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("worker1")).len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_is_drained_before_a_successor_that_takes_its_name_or_its_machine() {
+    let on_machine = |from: &str, to: &str| format!("replace(each.key, {from:?}, {to:?})");
+    let same_name = without(&[]).replace("each.key", &on_machine("cp1", "cp2"));
+    let same_machine = without(&[])
+        .replace("worker0 =", "worker2 =")
+        .replace("each.key", &on_machine("worker2", "worker0"));
+    for (hcl, node, successor) in [(same_name, "cp1", "cp2"), (same_machine, "worker0", "worker0")]
+    {
+        let cluster = Cluster::running().await;
+        healthy_host(&cluster.fakes, "cp2").unit(CONTAINERD, "active", "enabled", &[]);
+        cluster.simulation.workload(|workload| workload.add_pod("dns", node, Some("ReplicaSet")));
+        let joins = |op: &Op| op.to_string().starts_with("kubeadm join");
+        let pods_at_join = async {
+            cluster.until(|| cluster.host(successor).world().done.iter().any(joins)).await;
+            cluster.simulation.workload(|workload| workload.pods_on(node))
+        };
+        let (_, pods) = tokio::join!(cluster.bench.apply(&hcl), pods_at_join);
+        assert!(pods.is_empty(), "{successor}");
+        cluster.assert_undisturbed();
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -184,6 +184,28 @@ async fn running_machine_is_drained_and_replaced_or_removed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn successor_joins_before_the_drain_and_gets_the_pods() {
+    let cluster = Cluster::shared().await;
+    for name in &THREE[1..] {
+        cluster.simulation.workload(|workload| workload.cordon(name));
+    }
+    let order = descriptions(&cluster.bench.apply(&config(&REPLACED)).await.disruptions);
+    assert_eq!(order[order.len() - 2..], ["cp3 joins", "cp0 is drained (1 pod) and leaves"]);
+    assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("cp3")).len(), 1);
+    assert_eq!(cluster.simulation.node_names(), REPLACED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn machine_that_is_lost_during_its_replacement_leaves_no_node_object() {
+    let cluster = Cluster::shared().await;
+    cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
+    assert_fails(cluster.apply(&config(&REPLACED)).await, &["disruption budget"]);
+    cluster.power_off("cp0");
+    cluster.converge(&REPLACED).await;
+    assert_eq!(cluster.simulation.node_names(), REPLACED);
+}
+
+#[tokio::test(start_paused = true)]
 async fn reinstalled_machine_joins_again() {
     let cluster = Cluster::shared().await;
     cluster.reinstall("cp0");
