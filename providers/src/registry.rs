@@ -2,17 +2,19 @@
 
 use std::sync::Arc;
 
+use quorate_engine::diag::{Diagnostic, Severity};
+use quorate_engine::plan::ScheduledPlan;
 use quorate_engine::provider::Registry;
 
 use crate::etcd::spec::lint;
-use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards, verify};
-use crate::host;
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards};
 use crate::kubeadm::{
     KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, RollingMachines,
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 use crate::release::{Product, ReleaseData};
+use crate::{etcd, host, kubeadm};
 
 /// Lists every resource type and data source type, with the verifier. Commands use
 /// `quorate_operations::registry`, which adds the checks that query hosts.
@@ -43,6 +45,16 @@ pub fn resource_types() -> Registry {
         .machines(Arc::new(RollingMachines))
         .verifier(verify, safeguards);
     registry
+}
+
+/// Verifies a plan against the invariants of the members, and then against those of the nodes.
+fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
+    let mut findings = etcd::verify(plan);
+    // A plan that is refused with a next step need not be safe for the nodes.
+    if findings.iter().all(|finding| finding.severity != Severity::Error) {
+        findings.extend(kubeadm::safety::verify(plan));
+    }
+    findings
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::machines::Disruption;
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::diag::Diagnostic;
 use crate::quorum::{MemberChange, ObservedCluster};
@@ -51,6 +52,10 @@ pub struct ScheduledPlan<'a> {
     pub precedes: &'a dyn Fn(Job, Job) -> bool,
     /// Returns true for a host that is unreachable and no longer in the configuration.
     pub is_lost: &'a dyn Fn(&Host) -> bool,
+    /// What the summary says about the machines.
+    pub disruptions: &'a [Disruption],
+    /// See [`super::machines::PlannedChanges::survey`].
+    pub survey: Option<&'a serde_json::Value>,
     /// See [`super::PlanRequest::is_part_of_restore`].
     pub is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.

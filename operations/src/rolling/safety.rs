@@ -39,6 +39,8 @@ pub(super) fn violation(
         clusters: clusters.iter().cloned().map(Arc::new).collect(),
         precedes: &|first, then| matches!((first, then), (Job::Object(a), Job::Object(b)) if a < b),
         is_lost: &|_| false,
+        disruptions: &[],
+        survey: None,
         now,
     };
     safety::verify(&plan).into_iter().find(|finding| finding.severity == Severity::Error)

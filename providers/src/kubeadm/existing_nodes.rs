@@ -34,6 +34,13 @@ pub(super) struct ExistingNode {
     pub api_server_version: Option<String>,
 }
 
+impl ExistingNode {
+    /// Returns the names of its cluster and of itself.
+    pub fn key(&self) -> (&str, &str) {
+        (&self.cluster, &self.machine.name)
+    }
+}
+
 /// The existing nodes of all clusters.
 pub(super) struct ExistingNodes {
     by_address: BTreeMap<Text, ExistingNode>,
@@ -61,6 +68,11 @@ impl ExistingNodes {
         }
         let remaining_clusters = after.into_values().map(|(cluster, _)| cluster).collect();
         ExistingNodes { by_address, remaining_clusters }
+    }
+
+    /// Returns true if no machine is a node.
+    pub fn is_empty(&self) -> bool {
+        self.by_address.is_empty()
     }
 
     /// Returns the node on a machine.

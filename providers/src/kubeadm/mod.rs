@@ -31,6 +31,7 @@ pub mod readiness;
 pub mod recovery;
 mod registration;
 pub mod restart;
+pub(crate) mod safety;
 mod stacked;
 pub mod startup;
 pub mod status;

@@ -80,10 +80,12 @@ impl Planner<'_> {
 /// Sorts disruptions into the order in which their jobs run.
 pub(super) fn in_order(
     mut disruptions: Vec<(Job, Disruption)>,
-    Schedule { graph }: &Schedule,
+    schedule: Option<Schedule>,
 ) -> Vec<Disruption> {
-    let jobs = graph.order().unwrap_or_default().into_iter().map(|node| *graph.get(node));
-    let positions: FxHashMap<Job, usize> = jobs.zip(0..).collect();
-    disruptions.sort_by_key(|(job, _)| positions.get(job).copied());
+    if let Some(Schedule { graph }) = schedule {
+        let jobs = graph.order().unwrap_or_default().into_iter().map(|node| *graph.get(node));
+        let positions: FxHashMap<Job, usize> = jobs.zip(0..).collect();
+        disruptions.sort_by_key(|(job, _)| positions.get(job).copied());
+    }
     disruptions.into_iter().map(|(_, disruption)| disruption).collect()
 }

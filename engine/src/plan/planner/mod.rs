@@ -421,11 +421,10 @@ impl<'a> Planner<'a> {
             machine_turns: machines.turns,
             survey_request: machines.survey_request,
         };
-        // A plan that cannot be scheduled is never applied, and the caller reports why.
-        if !machines.disruptions.is_empty()
-            && let Ok(schedule) = super::schedule(&planning, config_graph, &inputs.config, recorded)
-        {
-            planning.plan.disruptions = machine_turns::in_order(machines.disruptions, &schedule);
+        if !machines.disruptions.is_empty() {
+            // A plan that cannot be scheduled is never applied, and the caller reports why.
+            let schedule = super::schedule(&planning, config_graph, &inputs.config, recorded).ok();
+            planning.plan.disruptions = machine_turns::in_order(machines.disruptions, schedule);
         }
         let scope = Scope {
             inputs,
@@ -434,6 +433,7 @@ impl<'a> Planner<'a> {
             state,
             visited: &self.visited,
             targeting: self.targeting,
+            survey: self.observed.survey.as_ref(),
         };
         let (findings, safeguards) = scope.verify(&planning, &self.clusters);
         planning.plan.safeguards = safeguards;

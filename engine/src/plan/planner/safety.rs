@@ -31,6 +31,8 @@ pub(super) struct Scope<'a> {
     /// The objects that the plan covers.
     pub visited: &'a FxHashSet<InstanceAddr>,
     pub targeting: &'a Targeting,
+    /// What the machines that the plan disrupts have reported.
+    pub survey: Option<&'a serde_json::Value>,
 }
 
 impl Scope<'_> {
@@ -44,7 +46,7 @@ impl Scope<'_> {
         planning: &Planning,
         clusters: &ClustersByMember,
     ) -> (Vec<Diagnostic>, Safeguards) {
-        let Scope { inputs, config_graph, recorded, state, visited, targeting } = self;
+        let Scope { inputs, config_graph, recorded, state, visited, targeting, survey } = self;
         let registry = &inputs.registry;
         let Some((verifier, safeguarder)) = registry.verifier else { return Default::default() };
         if planning.plan.keeps_objects_and_outputs() {
@@ -96,6 +98,8 @@ impl Scope<'_> {
             clusters,
             precedes: &precedes,
             is_lost,
+            disruptions: &planning.plan.disruptions,
+            survey: *survey,
             is_part_of_restore: planning.plan.options.is_part_of_restore,
             now: inputs.now,
         };

@@ -173,6 +173,8 @@ fn with_plan<T>(
         clusters,
         precedes: &precedes,
         is_lost: &|_| false,
+        disruptions: &[],
+        survey: None,
         is_part_of_restore: false,
         now: 0,
     })

@@ -203,7 +203,7 @@ impl Survey {
     }
 
     /// Returns true unless a node's API server is known to be of no use.
-    pub(super) fn may_serve(&self, node: &NodeHost) -> bool {
+    pub(in crate::kubeadm) fn may_serve(&self, node: &NodeHost) -> bool {
         matches!(self.api_server(node), ApiServer::Ready | ApiServer::Unknown)
     }
 
