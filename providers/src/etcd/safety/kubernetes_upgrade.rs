@@ -1,14 +1,16 @@
-//! An upgrade of Kubernetes starts on an etcd that the new release supports, and that the same plan
-//! leaves as it is.
+//! An upgrade of Kubernetes starts on an etcd that the new release supports, that the same plan
+//! leaves as it is, and of which it has saved a snapshot.
 
 use std::collections::BTreeSet;
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::MemberChangeKind;
 use quorate_engine::value::Value;
 
 use super::model::Model;
+use super::safeguards::lacks_snapshot_before_upgrade;
 use crate::attrs;
 use crate::etcd::runner;
 use crate::etcd::spec::version::{EtcdRelease, release_in};
@@ -27,7 +29,22 @@ pub(super) fn check<'p>(plan: &'p ScheduledPlan<'p>, models: &[Model<'p>]) -> Ve
             errors.push(error.about(start.cluster.to_string()));
         }
     }
+    if errors.is_empty() && models.iter().any(lacks_snapshot_before_upgrade) {
+        errors.push(no_snapshot());
+    }
     errors
+}
+
+/// Any other change goes on without its snapshot, because it may be the repair of etcd.
+fn no_snapshot() -> Diagnostic {
+    let detail = "A snapshot is the only way back from an upgrade of Kubernetes, and this plan \
+                  cannot save one, because etcd is not known to have quorum. Nothing was changed.";
+    let help = help!(
+        "Keep the current `kubernetes_version` until `{}` shows a healthy etcd. The upgrade must \
+         not leave out its members with -target or -exclude.",
+        Quorate::Status
+    );
+    Diagnostic::external("Cannot save a snapshot before the upgrade", detail).help(help)
 }
 
 /// Returns the members that the API servers use. There are none if etcd is in another state.

@@ -6,7 +6,8 @@ use quorate_engine::plan::{Safeguards, ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::MemberChangeKind::{self, Join, Leave, Restart};
 use quorate_engine::quorum::{Cluster, Member, ObservedMember};
 use quorate_engine::value::Value;
-use quorate_engine::world::Step;
+use quorate_engine::world::{Op, Step};
+use serde::Deserialize as _;
 
 use super::model::{CLUSTER, EXTERNAL_ETCD, Index, Model};
 use super::test_pods;
@@ -19,7 +20,7 @@ use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
 use crate::etcd::spec::version::EtcdRelease;
 use crate::etcd::spec::version::release_in;
-use crate::etcd_api::membership::Change;
+use crate::etcd_api::membership::{Change, ChangeRequest};
 use crate::etcd_api::safeguard::{CheckV2Store, SaveSnapshot};
 use crate::etcd_api::tool::Tools;
 use crate::kubeadm;
@@ -39,13 +40,29 @@ pub fn safeguards(plan: &ScheduledPlan<'_>) -> Safeguards {
         }
     }
     for model in &models {
-        let members = model.members().filter_map(|member| {
-            let observed = model.observed.members.get(member.object.addr)?;
-            Some(PlannedMember { object: member.object, observed })
-        });
-        Rollout { model, members: members.collect() }.protect(&mut safeguards);
+        Rollout::of(model).protect(&mut safeguards);
     }
     safeguards
+}
+
+/// Returns true if a plan starts an upgrade of Kubernetes without the snapshot that the
+/// configuration of this cluster asks for.
+pub(super) fn lacks_snapshot_before_upgrade<'p>(model: &'p Model<'p>) -> bool {
+    let rollout = Rollout::of(model);
+    if !rollout.starts_kubernetes_upgrade() || rollout.configured_directory().is_none() {
+        return false;
+    }
+    let mut safeguards = Safeguards::default();
+    rollout.protect(&mut safeguards);
+    !safeguards.before.iter().any(saves_snapshot)
+}
+
+fn saves_snapshot(step: &Step) -> bool {
+    let Op::Call { request, .. } = &step.op else { return false };
+    let Ok(ChangeRequest { change, .. }) = ChangeRequest::deserialize(request) else {
+        return false;
+    };
+    matches!(change, Change::CompareData(task) if task.snapshot.is_some())
 }
 
 /// A member, and what the plan does to it.
@@ -127,7 +144,15 @@ struct Rollout<'p> {
     members: Vec<PlannedMember<'p>>,
 }
 
-impl Rollout<'_> {
+impl<'p> Rollout<'p> {
+    fn of(model: &'p Model<'p>) -> Rollout<'p> {
+        let members = model.members().filter_map(|member| {
+            let observed = model.observed.members.get(member.object.addr)?;
+            Some(PlannedMember { object: member.object, observed })
+        });
+        Rollout { model, members: members.collect() }
+    }
+
     /// Adds this cluster's steps. They belong to the whole plan: as steps of the first member, they
     /// would follow new packages and users, so a failure would not leave everything unchanged.
     fn protect(&self, safeguards: &mut Safeguards) {
@@ -180,6 +205,11 @@ impl Rollout<'_> {
         }
         // A cluster that has never formed has no data to save.
         self.model.recorded_id()?;
+        self.configured_directory()
+    }
+
+    /// Returns `None` if the user has turned the snapshots before changes off.
+    fn configured_directory(&self) -> Option<String> {
         let resource = self.model.clients.iter().find(|client| client.kind() == CLUSTER)?;
         cluster::ClusterAttrs::of(resource.after.or(resource.before)?).snapshot_before_changes()
     }

@@ -164,6 +164,15 @@ async fn saved_plan_is_stale_once_a_control_plane_node_has_broken() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn upgrade_does_not_start_without_its_snapshot() {
+    let cluster = Cluster::before_upgrade().await;
+    // The API servers still reach the member.
+    cluster.simulation.overload(["infra0".to_owned()]);
+    assert_fails(cluster.apply(&at(NEW)).await, &["Cannot save a snapshot before the upgrade"]);
+    assert_eq!(cluster.fakes.steps(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn patch_release_needs_no_drain() {
     let cluster = Cluster::before_upgrade().await;
     cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
