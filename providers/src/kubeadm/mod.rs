@@ -26,6 +26,7 @@ mod node;
 mod node_config;
 mod outage;
 mod paging;
+pub(crate) mod pending_repair;
 mod programs;
 pub mod readiness;
 pub mod recovery;

@@ -158,6 +158,11 @@ pub(super) fn has_api_server(object: &Value) -> bool {
     node.address().is_some() && node.running().is_some()
 }
 
+/// Returns true if a refresh has found that the node's API server is not ready.
+pub(super) fn is_unready(object: &Value) -> bool {
+    NodeAttrs::of(object).condition().is_some_and(|condition| condition.is_unready)
+}
+
 /// Returns true if a refresh has found a change that an earlier run has left unfinished.
 pub(super) fn has_unfinished_change(object: &Value) -> bool {
     NodeAttrs::of(object).condition().is_some_and(|condition| !condition.unfinished.is_empty())

@@ -10,7 +10,7 @@ use tokio::sync::OnceCell;
 
 use super::{CONTAINERD, Cluster, NONE, assert_fails, descriptions, reboot, restart};
 use crate::cluster::{facts, healthy_host, simulated};
-use crate::control_plane::read;
+use crate::control_plane::{add_flag, read};
 use crate::fixture::Fixture;
 use crate::restore_command::Session;
 use crate::{Bench, file, text};
@@ -203,6 +203,16 @@ async fn machine_that_is_lost_during_its_replacement_leaves_no_node_object() {
     cluster.power_off("cp0");
     cluster.converge(&REPLACED).await;
     assert_eq!(cluster.simulation.node_names(), REPLACED);
+}
+
+#[tokio::test(start_paused = true)]
+async fn broken_api_server_is_repaired_before_a_lost_machine_is_replaced() {
+    let cluster = Cluster::shared().await;
+    add_flag(&cluster.host("cp1"), "--broken=true");
+    cluster.power_off("cp0");
+    assert_fails(cluster.apply(&config(&REPLACED)).await, &["API server on cp1 is not ready"]);
+    cluster.apply(&config(&THREE)).await.unwrap();
+    cluster.converge(&REPLACED).await;
 }
 
 #[tokio::test(start_paused = true)]
