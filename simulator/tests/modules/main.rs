@@ -52,6 +52,7 @@ mod rollback;
 mod rotation;
 mod running;
 mod security;
+mod seeds;
 mod sensitive;
 mod sent_certificates;
 mod shared_files;
@@ -184,12 +185,17 @@ impl Bench {
 
     fn inputs(&self, hcl: &str) -> Inputs {
         let mut loaded = self.loaded.lock().unwrap();
-        let (config, files) = loaded.entry(hcl.into()).or_insert_with(|| self.load(hcl)).clone();
+        let (config, files) =
+            loaded.entry(hcl.into()).or_insert_with(|| self.load(hcl).unwrap()).clone();
         let registry = registry_with_builtins();
         Inputs { config, variables: BTreeMap::new(), registry, files, now: self.env.now }
     }
 
-    fn load(&self, hcl: &str) -> Loaded {
+    fn can_load(&self, hcl: &str) -> bool {
+        self.load(hcl).is_ok()
+    }
+
+    fn load(&self, hcl: &str) -> Result<Loaded, String> {
         let hcl = hcl.replace("root_dir           = \"hosts\"", "");
         let hosts = self.dir.path().join("hosts");
         let root = format!("transport = \"directory\"\n  root_dir = \"{}\"", hosts.display());
@@ -198,8 +204,8 @@ impl Bench {
         let mut diagnostics = Diagnostics::default();
         let mut sources = Sources::default();
         let config = load(".", &files, &builtin_modules(), &mut sources, &mut diagnostics);
-        let config = config.unwrap_or_else(|_| panic!("{}", text(&diagnostics)));
-        (Arc::new(config), Arc::new(files))
+        let config = config.map_err(|_| text(&diagnostics))?;
+        Ok((Arc::new(config), Arc::new(files)))
     }
 
     async fn run(&self, hcl: &str, goal: Goal, execute: bool) -> (Planned, Option<Outcome>) {

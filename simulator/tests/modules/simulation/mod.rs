@@ -35,53 +35,18 @@ mod scenarios;
 mod script;
 mod settle;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::{Mutex, PoisonError};
-use std::time::Duration;
+use std::sync::PoisonError;
 
 use desired::{Layout, RELEASES};
 use optional_inputs::OptionalInputs;
 use outages::Outage;
 use run::{FOREVER, HOSTS, MACHINES, Run, SharedTrace};
 
+use crate::seeds::{self, Rng, RunResult, Seeds};
+
 /// Seeds that run by default. Together, they reach every [`coverage::Situation`].
 const SEEDS: Range<u64> = 30..42;
-
-/// The simulated time that the commands of one run may take in total. It turns an endless wait into
-/// a failure of that seed. Events that advance the calendar do not count.
-const TIME_LIMIT: Duration = Duration::from_secs(24 * 3600);
-
-/// As much as the CLI has on its main thread. Unoptimized, the nested futures exceed the default.
-const STACK_BYTES: usize = 8 << 20;
-
-/// A portable, deterministic RNG (splitmix64).
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, limit: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((z ^ (z >> 31)) % limit as u64) as usize
-    }
-
-    fn pick<T: Copy>(&mut self, values: &[T]) -> T {
-        values[self.below(values.len())]
-    }
-}
-
-/// The result of a run. A failure holds the reason and the trace.
-type RunResult = Result<(), (String, String)>;
-
-/// Returns the events of a run. Each has its own seed, so that dropping one does not change the
-/// rest.
-fn events(seed: u64) -> Vec<u64> {
-    let mut rng = Rng(!seed);
-    let count = 6 + rng.below(15);
-    (0..count).map(|_| rng.below(usize::MAX) as u64).collect()
-}
 
 /// Returns true if the run is recorded for the lab, which cannot replay every kind of event.
 fn is_for_lab() -> bool {
@@ -149,20 +114,10 @@ async fn simulate(seed: u64, events: &[u64], trace: SharedTrace) -> Result<(), S
     run.compare_offline_plans(offline_edits).await
 }
 
-/// Runs a simulation on its own thread, to contain panics.
 fn simulate_on_thread(seed: u64, events: &[u64]) -> RunResult {
     let trace = SharedTrace::default();
     let (all, shared) = (events.to_vec(), trace.clone());
-    let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
-        let mut runtime = tokio::runtime::Builder::new_current_thread();
-        let runtime = runtime.enable_all().start_paused(true).build().unwrap();
-        let run = async { tokio::time::timeout(TIME_LIMIT, simulate(seed, &all, shared)).await };
-        runtime.block_on(run).unwrap_or_else(|_| Err("a command never finished".to_owned()))
-    });
-    let outcome = thread.unwrap().join().unwrap_or_else(|panic| {
-        let text = panic.downcast_ref::<String>().cloned();
-        Err(format!("panic | {}", text.unwrap_or_default()))
-    });
+    let outcome = seeds::on_thread(async move || simulate(seed, &all, shared).await);
     let recorded = trace.lock().unwrap_or_else(PoisonError::into_inner);
     coverage::count_situations(seed, &recorded.situations);
     if let Ok(file) = std::env::var("QUORATE_SCRIPT") {
@@ -171,73 +126,15 @@ fn simulate_on_thread(seed: u64, events: &[u64]) -> RunResult {
     outcome.map_err(|why| (why, recorded.text.clone()))
 }
 
-/// Returns the part of a failure reason that is shared by runs that fail in the same way.
-fn failure_kind(why: &str) -> &str {
-    why.split(" | ").next().unwrap_or_default()
-}
-
-/// Shrinks a failing run: drops events, in ever smaller chunks, while it still fails the same way.
-fn shrink(seed: u64, outcome: &(String, String)) -> (String, String) {
-    let (mut events, mut smallest) = (events(seed), outcome.clone());
-    let mut count = events.len().div_ceil(2);
-    while count > 0 {
-        let mut from = events.len();
-        while from > 0 {
-            let to = from;
-            from = from.saturating_sub(count);
-            let fewer = [&events[..from], &events[to..]].concat();
-            if let Err(other) = simulate_on_thread(seed, &fewer)
-                && failure_kind(&other.0) == failure_kind(&outcome.0)
-            {
-                (events, smallest) = (fewer, other);
-            }
-        }
-        count /= 2;
-    }
-    smallest
-}
-
-/// Runs the seeds in parallel, one per CPU. Returns the reason and trace of each failure.
-fn run_seeds(seeds: Range<u64>) -> BTreeMap<u64, (String, String)> {
-    let (next, failures) = (Mutex::new(seeds), Mutex::new(BTreeMap::new()));
-    let work = || {
-        while let Some(seed) = { next.lock().unwrap().next() } {
-            if let Err(outcome) = simulate_on_thread(seed, &events(seed)) {
-                println!("seed {seed} failed: {}", outcome.0.lines().next().unwrap_or_default());
-                failures.lock().unwrap().insert(seed, outcome);
-            }
-        }
-    };
-    let count = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    std::thread::scope(|scope| (0..count).for_each(|_| drop(scope.spawn(work))));
-    failures.into_inner().unwrap()
-}
-
 #[test]
 fn random_runs_hold_invariants() {
-    let requested = std::env::var("QUORATE_SEEDS").ok();
-    let number = |text: &str| text.parse::<u64>().unwrap();
-    let seeds =
-        match requested.as_deref().map(|requested| requested.split_once("..").ok_or(requested)) {
-            Some(Ok((from, to))) => number(from)..number(to),
-            Some(Err(seed)) => number(seed)..number(seed) + 1,
-            None => SEEDS,
-        };
-    let is_one = seeds.end - seeds.start == 1 && std::env::var_os("QUORATE_NO_SHRINK").is_none();
     let is_measured = std::env::var_os("QUORATE_COVERAGE").is_some();
     is_measured.then(coverage::count_decisions);
-    let failures = run_seeds(seeds);
+    let failures =
+        Seeds { default: SEEDS, event_count: 6..21, simulate: simulate_on_thread }.failures();
     is_measured.then(|| println!("{}", coverage::report()));
-    let mut kinds = BTreeMap::new();
-    for (seed, outcome) in &failures {
-        kinds.entry(failure_kind(&outcome.0)).or_insert((*seed, outcome));
-    }
-    for (seed, outcome) in kinds.into_values() {
-        let (why, trace) = if is_one { &shrink(seed, outcome) } else { outcome };
-        println!("== seed {seed} failed: {why}\n{trace}");
-    }
-    assert_eq!(failures.into_keys().collect::<Vec<_>>(), [0; 0], "failing seeds");
-    if requested.is_none() {
+    assert_eq!(failures, [0; 0], "failing seeds");
+    if seeds::requested().is_none() {
         assert_eq!(coverage::missed_situations(), [], "choose default seeds that reach these");
     }
 }
