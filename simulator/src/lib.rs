@@ -16,6 +16,7 @@ mod hand_made;
 mod host;
 mod kubeadm;
 mod kubernetes;
+mod node_watch;
 mod pods;
 mod reboot;
 mod revocation;
@@ -50,6 +51,7 @@ use self::access::passes_start_conditions;
 use self::api_servers::ApiServer;
 use self::files::{flags_and_version, process_spec};
 use self::firewall::Firewalls;
+use self::node_watch::NodeWatch;
 use self::trust::{Clocks, Side, TlsFiles};
 
 pub use self::access::FOREIGN_BINARY;
@@ -60,6 +62,7 @@ pub use self::events::SwappedField;
 pub use self::firewall::{FIREWALL_UNIT, FirewallRules};
 pub use self::kubeadm::ConfigMaps;
 pub use self::kubernetes::Kubernetes;
+pub use self::node_watch::NodeReport;
 pub use self::pods::{RUNTIME_CONFIG, Workload};
 pub use self::transfer::Transfer;
 
@@ -103,6 +106,7 @@ struct Inner {
     secrets: Vec<Key>,
     kubernetes: Kubernetes,
     workload: Workload,
+    node_watch: NodeWatch,
     /// Hosts whose members time out on requests.
     overloaded: BTreeSet<String>,
     /// By host, its snapshot transfer, the last PID before it, and whether it affects all PIDs.
@@ -644,6 +648,7 @@ impl ServiceSimulator for Simulation {
     fn after_step(&self, host: &str, world: &mut World, removed: &[String]) {
         upgrade::update_facts(world);
         let mut inner = self.inner();
+        inner.watch_step(host, world);
         inner.observe_host(host, world);
         inner.sync(host, world);
         inner.stop(host, world);
@@ -667,6 +672,7 @@ impl ServiceSimulator for Simulation {
     }
 
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply> {
+        self.inner().watch_query(host, query);
         if let Some(reply) = data::ask_temporary_etcd(world, query) {
             return Some(reply);
         }
@@ -767,6 +773,7 @@ impl ServiceSimulator for Simulation {
             return Ok(());
         }
         let cert = world.text(&request.credentials.cert_file).unwrap_or_default();
+        let is_comparison = matches!(request.change, etcd_api::membership::Change::CompareData(_));
         let mut why = "no member answers".to_owned();
         for _ in 0..10 {
             let mut inner = self.inner();
@@ -774,7 +781,11 @@ impl ServiceSimulator for Simulation {
             let Some(all) = found else { return Err(why) };
             let members = inner.member_list_at(&all[0]);
             match request.change.next(&members, &all) {
-                Next::Done => return Ok(()),
+                Next::Done => {
+                    // Only a comparison with a snapshot gets here.
+                    inner.node_watch.has_snapshot |= is_comparison;
+                    return Ok(());
+                }
                 Next::Refused(why) => return Err(why),
                 Next::NotYet(reason) => why = reason,
                 Next::Send { endpoint, rpc } => {

@@ -81,6 +81,11 @@ impl Fakes {
         copy
     }
 
+    /// Returns the names of all hosts.
+    pub fn names(&self) -> Vec<String> {
+        self.hosts().keys().cloned().collect()
+    }
+
     /// Returns the number of steps that all hosts together have run.
     pub fn steps(&self) -> usize {
         self.hosts().values().map(|host| host.world().done.len()).sum()

@@ -6,7 +6,7 @@ use quorate_simulator::API_SERVER;
 use quorate_transport::fake::{HostFault, ServiceSimulator as _};
 use tokio::time::sleep;
 
-use super::{Cluster, MACHINES, NONE, assert_fails, reboot, restart, with_runtime, without};
+use super::{Cluster, NONE, assert_fails, reboot, restart, with_runtime, without};
 use crate::sweep;
 
 /// A moment in a run: some time after the hosts have run the steps of a round trip.
@@ -46,15 +46,20 @@ impl Cluster {
         };
         // What was sent to a host still runs, and a host that is shutting down boots again.
         sleep(Duration::from_millis(1)).await;
-        while self.simulation.is_shutting_down() {
-            self.settle();
-        }
+        self.finish_reboots();
         Some(steps)
     }
 
-    fn settle(&self) {
-        for name in MACHINES {
-            self.simulation.before_query(name, &mut self.host(name).world());
+    pub(super) fn finish_reboots(&self) {
+        while self.simulation.is_shutting_down() {
+            self.settle();
+        }
+    }
+
+    /// Lets the simulated programs on all hosts react to their files.
+    pub(super) fn settle(&self) {
+        for name in self.fakes.names() {
+            self.simulation.before_query(&name, &mut self.host(&name).world());
         }
     }
 }

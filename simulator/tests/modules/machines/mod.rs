@@ -6,6 +6,7 @@ mod registration;
 mod removals;
 mod runtime;
 mod shared;
+mod simulation;
 mod stacked;
 mod upgrades;
 

@@ -26,7 +26,7 @@ pub(super) fn address(name: &str) -> String {
 }
 
 /// Returns the example with these machines, on fake hosts.
-fn config(names: &[&str]) -> String {
+pub(super) fn config(names: &[&str]) -> String {
     let machines: String =
         names.iter().map(|name| format!("{name} = {:?}, ", address(name))).collect();
     let main = file("examples/three-machines/main.hcl")
@@ -67,7 +67,7 @@ impl Cluster {
         Cluster { bench, fakes, simulation }
     }
 
-    fn install(&self, name: &str) {
+    pub(super) fn install(&self, name: &str) {
         let host = healthy_host(&self.fakes, name);
         host.unit(CONTAINERD, "active", "enabled", &[]);
         let units = ["etcd-snapshot.timer", "etcd-snapshot.service"];
@@ -111,7 +111,11 @@ impl Cluster {
     }
 
     /// Restores a snapshot at revision 1, and returns the warnings, or else the errors.
-    async fn rebuild_shared(&self, hcl: &str, powered_off: &[&str]) -> Result<String, String> {
+    pub(super) async fn rebuild_shared(
+        &self,
+        hcl: &str,
+        powered_off: &[&str],
+    ) -> Result<String, String> {
         let path = "../operations/src/backup/snapshot_file/testdata/150-keys.db".into();
         let snapshot = Some(Snapshot { path, ..self.bench.snapshot(1) });
         let powered_off = powered_off.iter().map(ToString::to_string).collect();

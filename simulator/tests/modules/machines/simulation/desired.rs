@@ -1,0 +1,104 @@
+//! What the operator has written in the configuration.
+
+use quorate_simulator::RUNTIME_CONFIG;
+
+use crate::machines::{CONTAINERD, shared};
+
+/// The machines that can be members and control plane nodes, in the order in which they are used.
+pub(super) const MACHINES: [&str; 10] =
+    ["cp0", "cp1", "cp2", "cp3", "cp4", "cp5", "cp6", "cp7", "cp8", "cp9"];
+pub(super) const WORKERS: [&str; 6] =
+    ["worker0", "worker1", "worker2", "worker3", "worker4", "worker5"];
+/// The README's release, and those to which it is upgraded in turn.
+pub(super) const RELEASES: [&str; 4] = ["1.34.3", "1.34.4", "1.35.0", "1.35.1"];
+
+/// The README's example, and the edits to it.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Desired {
+    pub machines: Vec<&'static str>,
+    pub workers: Vec<&'static str>,
+    /// An index into [`RELEASES`].
+    pub release: usize,
+    /// The value of the API servers' `--v`.
+    pub verbosity: Option<String>,
+    pub max_pods: Option<usize>,
+    pub encryption_keys: Vec<String>,
+    /// The content of containerd's configuration.
+    pub runtime: Option<String>,
+    /// The pinned version of containerd's package.
+    pub runtime_package: Option<String>,
+}
+
+impl Desired {
+    pub fn new(has_workers: bool) -> Desired {
+        Desired {
+            machines: MACHINES[..3].to_vec(),
+            workers: if has_workers { WORKERS[..2].to_vec() } else { Vec::new() },
+            release: 0,
+            verbosity: None,
+            max_pods: None,
+            encryption_keys: vec!["key1".to_owned()],
+            runtime: None,
+            runtime_package: None,
+        }
+    }
+
+    pub fn nodes(&self) -> Vec<&'static str> {
+        [&self.machines[..], &self.workers].concat()
+    }
+
+    pub fn version(&self) -> &'static str {
+        RELEASES[self.release]
+    }
+
+    pub fn hcl(&self) -> String {
+        let mut hcl = shared::config(&self.machines);
+        let mut edit = |from: &str, to: String| {
+            assert_eq!(hcl.matches(from).count(), 1, "the example has changed: {from}");
+            hcl = hcl.replace(from, &to);
+        };
+        edit("\"1.34.3\"", format!("{:?}", self.version()));
+        edit("[\"key1\"]", format!("{:?}", self.encryption_keys));
+        let with_workers = "merge(data.host.fake, data.host.worker)\n  workers = local.workers";
+        edit("data.host.fake\n  nodes ", format!("{with_workers}\n  nodes "));
+        if let Some(verbosity) = &self.verbosity {
+            edit("audit-log-maxage", format!("v = {verbosity:?}\naudit-log-maxage"));
+        }
+        if let Some(max_pods) = self.max_pods {
+            edit("{ tlsCipherSuites", format!("{{ maxPods = {max_pods}, tlsCipherSuites"));
+        }
+        edit("module.kubernetes.hosts", format!("module.kubernetes.hosts\n{}", self.preparation()));
+        hcl + &self.worker_hosts()
+    }
+
+    fn preparation(&self) -> String {
+        let mut inputs = String::new();
+        if let Some(content) = &self.runtime {
+            inputs += &format!(
+                "runtime = {{ service = {CONTAINERD:?}, file = {RUNTIME_CONFIG:?}, content = {content:?} }}\n"
+            );
+        }
+        if let Some(version) = &self.runtime_package {
+            inputs += "packages = [\"containerd\"]\n";
+            inputs += &format!("package_versions = {{ containerd = {version:?} }}\n");
+        }
+        inputs
+    }
+
+    fn worker_hosts(&self) -> String {
+        let entry = |name: &&str| format!("{name} = {:?}, ", name.replace("worker", "10.0.0.2"));
+        let workers: String = self.workers.iter().map(entry).collect();
+        format!(
+            r#"
+            locals {{
+              workers = {{ {workers} }}
+            }}
+            data "host" "worker" {{
+              for_each  = local.workers
+              name      = each.key
+              transport = "fake"
+              address   = each.key
+            }}"#
+        )
+    }
+}

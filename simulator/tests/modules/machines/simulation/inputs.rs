@@ -1,0 +1,176 @@
+//! Deletes and changes each input of the modules `control-plane` and `host-preparation` in turn.
+//! Each plan is either refused with a next step, or applied under the invariants.
+
+use quorate_engine::scope::PlanOptions;
+use tokio::sync::OnceCell;
+
+use super::desired::Desired;
+use super::run::{Ending, Run, Trace};
+use crate::file;
+use crate::fixture::Fixture;
+use crate::machines::shared;
+
+/// The name of an input, its value in the running cluster, and another value.
+type Input = [&'static str; 3];
+
+const CONTROL_PLANE: [Input; 16] = [
+    [
+        "etcd",
+        "module.etcd",
+        r#"merge(module.etcd, { endpoints = slice(module.etcd.endpoints, 0, 2) })"#,
+    ],
+    ["nodes", "local.machines", r#"merge(local.machines, { cp2 = "10.0.0.99" })"#],
+    ["control_plane_endpoint", r#""10.0.0.100:6443""#, r#""10.0.0.101:6443""#],
+    ["workers", r#"{ worker0 = "10.0.0.20" }"#, r#"{ worker0 = "10.0.0.29" }"#],
+    [
+        "node_registration",
+        "{ nodes = { taints = [] } }",
+        r#"{ workers = { taints = ["a:NoSchedule"] } }"#,
+    ],
+    ["host_user", "null", r#""ops""#],
+    [
+        "hosts",
+        r#"merge(data.host.fake, { worker0 = data.host.worker["root"] })"#,
+        r#"merge(data.host.fake, { worker0 = data.host.worker["ops"] })"#,
+    ],
+    ["kubernetes_version", r#""1.34.3""#, r#""1.35.0""#],
+    ["kubernetes_mirror", r#""https://a.example""#, r#""https://b.example""#],
+    [
+        "cri_socket",
+        r#""unix:///run/containerd/containerd.sock""#,
+        r#""unix:///run/crio/crio.sock""#,
+    ],
+    [
+        "cluster_configuration",
+        "{ apiServer = local.api_server }",
+        "{ apiServer = local.api_server, scheduler = local.scheduler }",
+    ],
+    ["kubelet_configuration", "local.kubelet", "{ maxPods = 50 }"],
+    ["files", "local.files", r#"{ "/etc/kubernetes/audit/policy.yaml" = "rules: []" }"#],
+    ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
+    ["ignore_preflight_errors", r#"["Mem"]"#, r#"["NumCPU"]"#],
+    ["skip_phases", r#"["addon/coredns"]"#, r#"["addon/kube-proxy"]"#],
+];
+
+const HOST_PREPARATION: [Input; 6] = [
+    ["hosts", "module.kubernetes.hosts", "data.host.fake"],
+    ["modules", r#"["overlay", "br_netfilter", "ip_vs"]"#, r#"["overlay"]"#],
+    [
+        "sysctls",
+        r#"{ "net.ipv4.ip_forward" = "1" }"#,
+        r#"{ "net.ipv4.ip_forward" = "1", "vm.swappiness" = "0" }"#,
+    ],
+    ["packages", r#"["containerd.io", "kubelet"]"#, r#"["kubelet"]"#],
+    [
+        "package_versions",
+        r#"{ kubelet = "1.34.1" }"#,
+        r#"{ kubelet = "1.34.2", "containerd.io" = "2.2.0" }"#,
+    ],
+    [
+        "runtime",
+        r#"{ service = "containerd.service", file = "/etc/containerd/config.toml", content = "old" }"#,
+        r#"{ service = "containerd.service", file = "/etc/containerd/config.toml", content = "new" }"#,
+    ],
+];
+
+/// The name of each module's block and of its source, and its inputs.
+const MODULES: [(&str, &str, &[Input]); 2] = [
+    ("kubernetes", "control-plane", &CONTROL_PLANE),
+    ("preparation", "host-preparation", &HOST_PREPARATION),
+];
+
+/// The source of a module, one of its inputs, and the new value, or `None` to delete the input.
+type Edit<'e> = (&'e str, &'e str, Option<&'e str>);
+
+/// Returns an edit, and the one without which the module's validation would refuse it.
+fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
+    let (source, ..) = edit;
+    let dependent = match edit {
+        (_, "workers", None) => ("hosts", Some("data.host.fake")),
+        (_, "kubernetes_version", None) => ("kubernetes_mirror", None),
+        (_, "packages", None) => ("package_versions", None),
+        _ => return vec![edit],
+    };
+    let (name, value) = dependent;
+    vec![edit, (source, name, value)]
+}
+
+/// Returns the README's example with a worker, and with a value for every input.
+fn hcl(edits: &[Edit<'_>]) -> String {
+    let example = shared::config(&["cp0", "cp1", "cp2"]);
+    let (of_etcd, rest) = example.split_once("module \"preparation\"").unwrap();
+    let (_, hardening_and_hosts) = rest.split_once("# The settings of the CIS").unwrap();
+    let mut hcl = format!("{of_etcd}#{hardening_and_hosts}\n");
+    hcl += r#"
+        data "host" "worker" {
+          for_each  = toset(["root", "ops"])
+          name      = "worker0"
+          transport = "fake"
+          address   = "worker0"
+          user      = each.key
+        }
+    "#;
+    for (block, source, inputs) in MODULES {
+        hcl += &format!("module {block:?} {{\nsource = \"builtin:{source}\"\n");
+        for &[name, value, _] in inputs {
+            let edit = edits.iter().find(|(module, input, _)| (*module, *input) == (source, name));
+            let value = edit.map_or(Some(value), |(_, _, edited)| *edited);
+            hcl.extend(value.map(|value| format!("{name} = {value}\n")));
+        }
+        hcl += "}\n";
+    }
+    hcl
+}
+
+async fn try_edit(edit: Edit<'_>, trace: Trace) -> Result<(), String> {
+    static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
+    let desired = Desired { workers: vec!["worker0"], ..Desired::new(false) };
+    let fixture = FIXTURE.get_or_init(async || Run::bootstrap(&desired, &hcl(&[])).await).await;
+    let run = Run::of(fixture, desired, trace);
+    let mut nodes = run.desired.nodes();
+    let hcl = hcl(&with_dependent(edit));
+    // The loader refuses a module without a required input.
+    if !run.cluster.bench.can_load(&hcl) {
+        return Ok(());
+    }
+    match run.apply(&hcl, &PlanOptions::default(), None).await? {
+        Ending::Refused(_) | Ending::Unchanged => {}
+        Ending::Complete if edit == ("control-plane", "workers", None) => {
+            nodes.retain(|name| *name != "worker0")
+        }
+        Ending::Complete => {}
+        ending => return Err(format!("the plan was accepted, and then: {ending:?}")),
+    }
+    run.check_nodes_work(&nodes)
+}
+
+#[test]
+fn table_has_every_input() {
+    for (_, source, inputs) in MODULES {
+        let variables = file(&format!("modules/{source}/variables.hcl"));
+        let declared = variables
+            .lines()
+            .filter_map(|line| line.strip_prefix("variable \"")?.strip_suffix("\" {"));
+        assert_eq!(Vec::from_iter(declared), Vec::from_iter(inputs.iter().map(|[name, ..]| *name)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_deleted_or_changed_input_is_refused_or_applied_safely() {
+    let mut failures = Vec::new();
+    for (_, source, inputs) in MODULES {
+        for &[name, _, changed] in inputs {
+            for value in [None, Some(changed)] {
+                // The nodes would then be real hosts, which this test must not contact.
+                if (source, name, value) == ("control-plane", "hosts", None) {
+                    continue;
+                }
+                let trace = Trace::default();
+                let result = try_edit((source, name, value), trace.clone()).await;
+                println!("{source}: {name} = {value:?}\n{}", trace.lock().unwrap());
+                failures.extend(result.err().map(|why| format!("{name} = {value:?}: {why}")));
+            }
+        }
+    }
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+}
