@@ -14,7 +14,7 @@ const NODES: [&str; 4] = ["h4", "h5", "h6", "h7"];
 const BOOT_ID: &str = "cat /proc/sys/kernel/random/boot_id";
 const RUNTIME_PID: &str = "systemctl show -p MainPID containerd";
 const RUNTIME_FILES: &str =
-    "cat /etc/containerd/config.toml; find /var/lib -maxdepth 1 -name 'quorate-previous*'";
+    "cat /etc/containerd/config.toml; find /etc/kubernetes -name quorate-backup";
 
 fn on_each(hosts: &[&str], script: &str) -> Vec<String> {
     hosts.iter().map(|host| lab::on(host, script).trim().to_owned()).collect()

@@ -14,6 +14,7 @@ use quorate_engine::world::{
 };
 use zeroize::Zeroizing;
 
+use super::backup;
 use super::component::Component;
 use super::declared_file::secret;
 use super::keys::CA;
@@ -25,10 +26,6 @@ pub(super) const DIR: &str = "/etc/kubernetes";
 pub(super) const KUBELET: &str = "kubelet.service";
 /// The `KubeletConfiguration` of a node.
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
-/// The backups and temporary files of a node's change. It exists until the change has ended.
-pub(super) const CHANGE_DIR: &str = "/etc/kubernetes/quorate-change";
-/// The backups and the progress of a node's upgrade.
-pub(super) const UPGRADE_DIR: &str = "/etc/kubernetes/quorate-upgrade";
 /// The kubeconfig of the cluster administrator.
 pub(super) const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
 /// The kubeconfig that makes a host a node.
@@ -260,21 +257,7 @@ pub(super) fn remove_node(host: &Host) -> Vec<Step> {
     let stop = unit::unit(host, KUBELET, UnitVerb::Stop).with_effect(NodeEffect::Leave);
     let files = NODE_FILES.iter().map(|file| files::remove(host, file));
     let certificates = Step::on(host, Op::RemoveTree { path, what });
-    [stop]
-        .into_iter()
-        .chain(files)
-        .chain([certificates, remove_backups(host), remove_upgrade_dir(host)])
-        .collect()
-}
-
-/// Removes [`CHANGE_DIR`]. A plan would list an [`Op::RemoveTree`] as a loss of data.
-pub(super) fn remove_backups(host: &Host) -> Step {
-    command(host, &["rm", "-rf", CHANGE_DIR])
-}
-
-/// Removes [`UPGRADE_DIR`].
-pub(super) fn remove_upgrade_dir(host: &Host) -> Step {
-    command(host, &["rm", "-rf", UPGRADE_DIR])
+    [stop].into_iter().chain(files).chain([certificates, backup::remove_all(host)]).collect()
 }
 
 /// Returns true if kubeadm writes a file, or if Quorate does for kubeadm.

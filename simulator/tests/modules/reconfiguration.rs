@@ -165,7 +165,7 @@ impl Cluster {
             let pem = read(node, SERVING_CERTIFICATE);
             let info = crate::Certificate::from_pem(&pem).unwrap().info().unwrap();
             assert!(info.alt_names.contains(&"DNS:k8s.example.org".to_owned()));
-            assert!(!node.world().files.keys().any(|path| path.contains("quorate-change")));
+            assert!(!node.world().files.keys().any(|path| path.contains("quorate-backup")));
         }
         let config_maps = self.simulation.config_maps();
         assert_eq!(config_maps.cluster["apiServer"]["certSANs"][0], "k8s.example.org");

@@ -16,7 +16,7 @@ use crate::kube::container::Container;
 use crate::kube::encryption::{self, Encryption};
 use crate::kube::flag_files;
 use crate::kubeadm::node::{self, API_SERVER, MANIFEST, STOPPED};
-use crate::kubeadm::{api_client, node_config, programs};
+use crate::kubeadm::{api_client, backup, programs};
 
 /// An API server's manifest, and the encryption configuration that it names.
 pub(in crate::kubeadm) struct InstalledFile {
@@ -170,7 +170,7 @@ impl KeysRequest {
     }
 
     async fn observe(&self, caller: &Caller, file: &InstalledFile) -> Result<NodeKeys, WorldError> {
-        let backup = node_config::backup_of(MANIFEST, file.version.as_deref());
+        let backup = backup::backup_of(MANIFEST, file.version.as_deref());
         let readiness = api_client::readiness(&caller.host).query;
         let (is_loaded, is_unfinished, readiness) = tokio::try_join!(
             file.is_loaded(caller),

@@ -76,7 +76,7 @@ impl<'a> Planner<'a> {
         }
         protection
             .cleanup
-            .extend(paths.iter().map(|path| Backups::OF_SERVICES.discard(&host, path)));
+            .extend(paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(&host, path)));
         disruption.objects.push(service.addr.clone());
         disruption.objects.extend(files.iter().map(|file| file.addr.clone()));
         let mut inputs: Vec<Job> =
@@ -118,7 +118,10 @@ impl<'a> Planner<'a> {
             dropin::paths(before).chain(dropin::paths(&planned.after)).collect();
         let mut protection = Protection {
             position: planned.steps.iter().take_while(|step| is_gate(step)).count(),
-            cleanup: paths.iter().map(|path| Backups::OF_SERVICES.discard(&host, path)).collect(),
+            cleanup: paths
+                .iter()
+                .flat_map(|path| Backups::OF_SERVICES.discard(&host, path))
+                .collect(),
             rollback: Some(rollback(&host, &paths, &planned.steps, &[])),
             ..Protection::default()
         };
@@ -255,7 +258,7 @@ fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step
             _ => {}
         }
     }
-    steps.extend(paths.iter().map(|path| Backups::OF_SERVICES.discard(host, path)));
+    steps.extend(paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(host, path)));
     steps
 }
 

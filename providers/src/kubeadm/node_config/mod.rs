@@ -47,7 +47,7 @@ use crate::{attrs, import_id, rules};
 
 pub(super) use self::drift::is_zero_value;
 pub(super) use self::reading::{ANY_ADDRESS, ANY_SOCKET, ReadingRequest};
-pub(super) use self::steps::backup_of;
+
 pub(super) use self::waits::unless_crashing;
 
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the

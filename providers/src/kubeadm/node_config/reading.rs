@@ -15,7 +15,7 @@ use super::installation::{self, Digests};
 use super::other_pods::{self, OtherPods};
 use super::upgrade::addons;
 use super::upgrade::progress::{Progress, UpgradeReading};
-use super::{NodeAttrs, Running, steps, waits};
+use super::{NodeAttrs, Running, waits};
 use crate::kube::container::Container;
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
@@ -23,6 +23,7 @@ use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubeadm::api_client;
+use crate::kubeadm::backup::backup_of;
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of};
@@ -501,7 +502,7 @@ async fn digests_of(caller: &Caller, paths: Vec<String>) -> Result<Digests, Worl
 async fn unfinished(caller: &Caller, version: Option<&str>) -> Result<Vec<String>, WorldError> {
     let mut programs = vec![(KUBELET, KUBELET_CONFIG.to_owned())];
     programs.extend(Component::ALL.map(|component| (component.name(), component.manifest())));
-    let backups = programs.iter().map(|(_, path)| metadata(&steps::backup_of(path, version)));
+    let backups = programs.iter().map(|(_, path)| metadata(&backup_of(path, version)));
     let replies = ask(caller, backups.collect()).await?;
     let found = programs.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::File(_)));
     Ok(found.map(|((name, _), _)| (*name).to_owned()).collect())

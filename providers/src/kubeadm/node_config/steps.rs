@@ -19,12 +19,13 @@ use serde_json::{Value as Json, json};
 
 use super::encryption::KeyInstallation;
 use super::reading::{ReadingRequest, Versions};
-use super::upgrade::progress::{self, Stage};
+use super::upgrade::progress;
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, Running, installation};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::pod::loopback_client_url;
+use crate::kubeadm::backup::{self, CHANGE_DIR, UpgradeStage, backup_of};
 use crate::kubeadm::binaries::{self, Binary};
 use crate::kubeadm::certificates;
 use crate::kubeadm::component::Component;
@@ -32,7 +33,7 @@ use crate::kubeadm::declared::{Declared, Inherited};
 use crate::kubeadm::health::{Part, Parts, gate};
 use crate::kubeadm::in_effect::{self, Expected, Programs};
 use crate::kubeadm::manifest_edit::ManifestEdit;
-use crate::kubeadm::node::{self, CHANGE_DIR, KUBELET, KUBELET_CONFIG};
+use crate::kubeadm::node::{self, KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::restart;
 use crate::kubeadm::startup::{self, Change, Stop};
 
@@ -107,14 +108,6 @@ impl Work {
     }
 }
 
-/// Returns where a file is backed up. The path has the version of the node's API server, so that a
-/// rollback never undoes a `kubeadm upgrade` that ran after an interruption.
-pub(in crate::kubeadm) fn backup_of(path: &str, version: Option<&str>) -> String {
-    let version = version.unwrap_or("worker");
-    let version = version.replace(|letter: char| !letter.is_ascii_alphanumeric(), "-");
-    format!("{CHANGE_DIR}/previous-{version}{path}")
-}
-
 /// The change of one node.
 pub(super) struct Procedure<'a> {
     pub node: &'a NodeAttrs,
@@ -177,10 +170,10 @@ impl Procedure<'_> {
         }
         let covers = first_change..steps.len();
         let rollback = Rollback { covers, steps: self.rollback()? };
-        steps.push(node::remove_backups(host));
+        steps.extend(backup::remove(host, CHANGE_DIR));
         // This comes last, because those backups have the manifests of the new version.
         if self.work.abandons_upgrade {
-            steps.extend(Stage::Components.end(host));
+            steps.extend(UpgradeStage::Components.end(host));
         }
         Ok((steps, rollback))
     }
@@ -324,7 +317,7 @@ impl Procedure<'_> {
             steps.push(write_config);
             steps.extend(self.upload(self.recorded)?);
         }
-        steps.push(node::remove_backups(host));
+        steps.extend(backup::remove(host, CHANGE_DIR));
         Ok(steps)
     }
 

@@ -160,8 +160,9 @@ impl Cluster {
     fn assert_undisturbed(&self) {
         assert_eq!(self.simulation.workload(|workload| workload.stopped_undrained.clone()), NONE);
         assert_eq!(self.cordoned(), NONE);
-        let has_backup =
-            |world: &World| world.directories.keys().any(|path| path.contains("quorate-previous"));
+        let has_backup = |world: &World| {
+            world.directories.keys().any(|path| path.contains("quorate-backup/file-"))
+        };
         assert_eq!(self.on_all(has_backup), [false; 5]);
     }
 

@@ -99,7 +99,7 @@ impl Cluster {
         for node in NODES {
             for (record, step) in [("components", KUBEADM_UPGRADE), ("kubelet", "restart kubelet")]
             {
-                let path = format!("/etc/kubernetes/quorate-upgrade/{record}");
+                let path = format!("/etc/kubernetes/quorate-backup/upgrade/{record}");
                 let is_recorded = self.host(node).world().files.contains_key(&path);
                 if !is_recorded && self.runs_of(node, step) == 1 {
                     finished.push((node, step));

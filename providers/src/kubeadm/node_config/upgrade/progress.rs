@@ -12,8 +12,9 @@ use super::reported_version;
 use crate::attrs::typed::record;
 use crate::host::files;
 use crate::host::steps::script;
+use crate::kubeadm::backup::{self, UPGRADE_DIR, UpgradeStage};
 use crate::kubeadm::component::Component;
-use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG, STOPPED, UPGRADE_DIR};
+use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG, STOPPED};
 use crate::kubeadm::node_config::waits;
 use crate::kubeadm::{binaries, certificates, programs};
 
@@ -61,7 +62,7 @@ pub(in crate::kubeadm::node_config) struct UpgradeReading {
 impl UpgradeReading {
     /// Reads all but the add-ons.
     pub async fn read(caller: &Caller) -> Result<UpgradeReading, WorldError> {
-        let paths = [Stage::Components, Stage::Kubelet].map(Stage::record);
+        let paths = [UpgradeStage::Components, UpgradeStage::Kubelet].map(UpgradeStage::record);
         let (records, kubelet, is_stopped) = tokio::try_join!(
             programs::texts(caller, &paths),
             programs::ask(caller, vec![Query::KubeletVersion]),
@@ -83,25 +84,7 @@ impl UpgradeReading {
     }
 }
 
-/// The two parts of a node's upgrade.
-#[derive(Clone, Copy, PartialEq)]
-pub(in crate::kubeadm::node_config) enum Stage {
-    Components,
-    Kubelet,
-}
-
-impl Stage {
-    fn record(self) -> String {
-        match self {
-            Stage::Components => format!("{UPGRADE_DIR}/components"),
-            Stage::Kubelet => format!("{UPGRADE_DIR}/kubelet"),
-        }
-    }
-
-    fn backup_of(self, path: &str) -> String {
-        format!("{}-backup{path}", self.record())
-    }
-
+impl UpgradeStage {
     /// Restores a file from its backup. A file that has none did not exist, and is removed.
     pub fn put_back(self, host: &Host, path: &str) -> [Step; 2] {
         let restore = Op::KeepCopy { path: self.backup_of(path), copy: path.to_owned() };
@@ -116,7 +99,7 @@ impl Stage {
     fn rewritten(self) -> Vec<Vec<String>> {
         let of_kubelet = [KUBELET_CONF, KUBELET_CONFIG].into_iter().chain(KUBELET_FLAGS);
         let mut groups: Vec<Vec<String>> = vec![of_kubelet.map(str::to_owned).collect()];
-        if self == Stage::Components {
+        if self == UpgradeStage::Components {
             groups.push(certificates::renewed_paths().into_iter().collect());
             groups.extend(Component::ALL.map(|component| vec![component.manifest()]));
         }
@@ -128,7 +111,7 @@ impl Stage {
         // The backups include private keys.
         let mut steps = vec![self.remove_backups(host), files::private_dir(host, UPGRADE_DIR)];
         let mut paths = self.rewritten().concat();
-        if self == Stage::Kubelet {
+        if self == UpgradeStage::Kubelet {
             paths.extend(binaries::kubelet_files());
         }
         for path in paths {
@@ -156,19 +139,22 @@ impl Stage {
 
     /// Records that the node is not half upgraded. The record goes first, because it vouches for
     /// the backups.
-    pub fn end(self, host: &Host) -> [Step; 2] {
-        let cleanup = match self {
-            Stage::Components => self.remove_backups(host),
-            Stage::Kubelet => node::remove_upgrade_dir(host),
-        };
-        [files::remove(host, &self.record()), cleanup]
+    pub fn end(self, host: &Host) -> Vec<Step> {
+        let mut steps = vec![files::remove(host, &self.record())];
+        match self {
+            UpgradeStage::Components => steps.push(self.remove_backups(host)),
+            UpgradeStage::Kubelet => steps.extend(backup::remove(host, UPGRADE_DIR)),
+        }
+        steps
     }
 }
 
 /// Returns the steps after which the old kubeadm can regenerate a half-upgraded node.
 pub(in crate::kubeadm::node_config) fn abandon(host: &Host) -> Vec<Step> {
-    let mut steps = Stage::Components.resume(host);
-    steps.extend(KUBELET_FLAGS.into_iter().flat_map(|path| Stage::Components.put_back(host, path)));
+    let mut steps = UpgradeStage::Components.resume(host);
+    steps.extend(
+        KUBELET_FLAGS.into_iter().flat_map(|path| UpgradeStage::Components.put_back(host, path)),
+    );
     steps
 }
 

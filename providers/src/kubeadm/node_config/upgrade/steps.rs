@@ -5,11 +5,11 @@ use quorate_engine::provider::machines::Protection;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 
-use super::progress::Stage;
 use super::{NodeVersions, addons, wanted_version};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
+use crate::kubeadm::backup::UpgradeStage;
 use crate::kubeadm::binaries::{self, Binary};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited};
@@ -123,14 +123,14 @@ impl NodeUpgrade {
         let host = self.host();
         let mut steps = Vec::new();
         if self.versions.is_unfinished {
-            steps.extend(Stage::Components.resume(host));
+            steps.extend(UpgradeStage::Components.resume(host));
             steps.push(restart::until_ready(host));
             steps.push(self.until_endpoint_answers());
             steps.extend(turn.gate.clone());
         } else {
             steps.extend(turn.gate.clone());
             steps.push(startup::gate(host, Stop::components()));
-            steps.extend(Stage::Components.begin(host, from));
+            steps.extend(UpgradeStage::Components.begin(host, from));
         }
         let upgrade = match command {
             KubeadmUpgrade::Apply => {
@@ -149,7 +149,7 @@ impl NodeUpgrade {
         steps.push(turn.verify.clone());
         // Until here, the old kubeadm can take the node back.
         steps.extend(binaries::activate_tools(host, &self.to));
-        steps.extend(Stage::Components.end(host));
+        steps.extend(UpgradeStage::Components.end(host));
         steps
     }
 
@@ -170,11 +170,11 @@ impl NodeUpgrade {
         let host = self.host();
         let mut before = Vec::new();
         if self.versions.is_kubelet_unfinished {
-            before.extend(Stage::Kubelet.resume(host));
+            before.extend(UpgradeStage::Kubelet.resume(host));
             before.push(self.until_endpoint_answers());
         } else {
             before.push(startup::gate(host, Stop::kubelet()));
-            before.extend(Stage::Kubelet.begin(host, from));
+            before.extend(UpgradeStage::Kubelet.begin(host, from));
         }
         before.extend(binaries::activate_tools(host, &self.to));
         // A control plane node needs it if somebody else has upgraded its components, or if the
@@ -189,14 +189,14 @@ impl NodeUpgrade {
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
         restart.push(turn.verify.clone());
         let mut cleanup = Vec::from_iter(turn.uncordon.clone());
-        cleanup.extend(Stage::Kubelet.end(host));
+        cleanup.extend(UpgradeStage::Kubelet.end(host));
 
         let mut checks = binaries::activate_kubelet(host, from, &self.to);
         checks.extend(restart.clone());
         // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
         let replaced = binaries::kubelet_files();
         let mut rollback: Vec<Step> =
-            replaced.iter().flat_map(|path| Stage::Kubelet.put_back(host, path)).collect();
+            replaced.iter().flat_map(|path| UpgradeStage::Kubelet.put_back(host, path)).collect();
         rollback.push(Step::on(host, Op::DaemonReload));
         rollback.extend(restart);
         rollback.extend(cleanup.clone());
