@@ -31,6 +31,7 @@ pub mod releases;
 mod rules;
 pub mod seal;
 pub mod service_clients;
+mod tables;
 #[cfg(test)]
 #[path = "../testing/resources.rs"]
 mod testing;

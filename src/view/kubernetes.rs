@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
-use quorate_providers::kubeadm::health::Part;
+use quorate_providers::kubeadm::health::{NodeState, Part};
 use quorate_providers::kubeadm::status::{Kubernetes, Node, Readiness};
 use serde_json::{Value as Json, json};
 
@@ -14,6 +14,8 @@ use crate::wording::text::{clean, rfc3339, some_of};
 
 /// The most nodes in the table of `status`, which has to fit a screen.
 const MAX_ROWS: usize = 8;
+const READY: &str = "ready";
+const NOT_READY: &str = "not ready";
 
 /// Writes a table of the nodes, with the certificate that expires first. In a large cluster, the
 /// control plane and the nodes that are not ready have precedence.
@@ -32,7 +34,10 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
         ]
     };
     let mut nodes: Vec<&Node> = cluster.nodes.iter().collect();
-    nodes.sort_by_cached_key(|node| (!node.is_control_plane, status(cluster, node) == "ready"));
+    nodes.sort_by_cached_key(|node| {
+        let status = status(cluster, node);
+        (!node.is_control_plane, status != NOT_READY, status == READY)
+    });
     let rows: Vec<_> = nodes.into_iter().take(MAX_ROWS).map(row).collect();
     let titles = ["NODE", "ROLE", "STATUS", "API SERVER", "VERSION", "CERT EXPIRES"];
     write_table(page, cluster, titles, &rows)?;
@@ -62,17 +67,22 @@ fn write_mixed_kubelets(page: &mut Page<'_>, cluster: &Kubernetes) -> io::Result
     Ok(())
 }
 
-/// Describes whether a node can run pods.
+/// Describes whether a node can run pods, or what a run has left unfinished on it.
 fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
     if node.failure(Part::Kubelet).is_some() || node.failure(Part::Node).is_some() {
-        return "not ready";
+        return NOT_READY;
+    }
+    if let Some(unfinished) = node.state().unfinished_change() {
+        return unfinished;
     }
     match cluster.object_of(node) {
         None => "unknown",
         Some(object) if object.lacks_network => "no CNI",
-        Some(object) if object.readiness != Readiness::Ready => "not ready",
+        Some(object) if object.readiness != Readiness::Ready => NOT_READY,
+        // The Node object of a machine that has died stays ready for most of a minute.
+        Some(_) if node.state() == NodeState::Lost => "unknown",
         Some(object) if object.is_cordoned => "cordoned",
-        Some(_) => "ready",
+        Some(_) => READY,
     }
 }
 
@@ -232,5 +242,7 @@ mod tests {
         let table = String::from_utf8(out).unwrap();
         assert!(table.lines().count() <= 13, "{table}");
         assert!(table.contains("node400") && table.ends_with("and 492 more\n"), "{table}");
+        // No host has answered, so no Node object is taken at its word.
+        assert_eq!(status(&cluster, &cluster.nodes[0]), "unknown");
     }
 }

@@ -458,6 +458,13 @@ fn extra_args_for(release: KubernetesVersion, args: Json) -> Json {
     }
 }
 
+/// Returns a version that a host has reported, if it is one and is safe to print.
+pub(super) fn reported_version(text: &str) -> Option<String> {
+    let version = text.trim().trim_start_matches('v');
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".+-".contains(letter);
+    (version.chars().all(is_plain) && release_of(version).is_ok()).then(|| version.to_owned())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -15,7 +15,9 @@ use super::cluster::ControlPlaneAttrs;
 use super::declared::Declared;
 use super::external_etcd::UsedEtcd;
 use super::health::nodes::{self, NodeObject};
-use super::health::{self, CONTROLLER_MANAGER_CONF, NodeHealth, Part, Parts, Purpose, Verdict};
+use super::health::{
+    self, CONTROLLER_MANAGER_CONF, NodeHealth, NodeState, Part, Parts, Purpose, Verdict,
+};
 use super::node::{self, KUBELET_CONF, MANIFEST};
 use super::{api_client, join, recovery};
 use crate::attrs;
@@ -313,6 +315,11 @@ impl Node {
     /// Returns `None` for a node that has not reported.
     pub fn health(&self) -> Option<&NodeHealth> {
         Some(&self.report.as_ref().ok()?.health)
+    }
+
+    /// Returns its state. A node that was not queried counts as lost.
+    pub fn state(&self) -> NodeState {
+        NodeState::of(self.health(), self.is_control_plane)
     }
 
     /// Returns true if the host has reported that kubeadm has made it a node.

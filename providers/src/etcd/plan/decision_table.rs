@@ -7,30 +7,11 @@
 use self::ClusterFact::*;
 use self::ConfigFact::{Address, Changed, Location, Same};
 use self::HostFact::{Files, Lost, Nothing};
-
-/// Declares an enum whose variants appear in the docs table as their first doc comment line.
-macro_rules! in_words {
-    ($(#[doc = $about:literal])+ $name:ident {
-        $(#[doc = $words:literal] $(#[doc = $more:literal])* $case:ident,)+
-    }) => {
-        $(#[doc = $about])+
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub(crate) enum $name { $(#[doc = $words] $(#[doc = $more])* $case,)+ }
-
-        #[cfg(test)]
-        impl $name {
-            const ALL: &[$name] = &[$($name::$case),+];
-
-            fn words(self) -> &'static str {
-                match self { $($name::$case => $words.trim_ascii()),+ }
-            }
-        }
-    };
-}
+use crate::tables::{fits, in_words};
 
 in_words! {
     /// The status of the cluster, as reported by its members and their hosts.
-    ClusterFact {
+    pub(crate) enum ClusterFact {
         /// is being restored from a snapshot
         ///
         /// `quorate restore` sets this regardless of the previous status.
@@ -80,7 +61,7 @@ in_words! {
 
 in_words! {
     /// The state of the member's host.
-    HostFact {
+    pub(crate) enum HostFact {
         /// nothing (new member)
         Nothing,
         /// files, no data
@@ -96,7 +77,7 @@ in_words! {
 
 in_words! {
     /// How the member's configuration differs from what is on its host.
-    ConfigFact {
+    pub(crate) enum ConfigFact {
         /// unchanged
         Same,
         /// changed settings
@@ -110,7 +91,7 @@ in_words! {
 
 in_words! {
     /// The action taken for the member.
-    Case {
+    pub(crate) enum Case {
         /// One member starts alone with the restored data. The others join in the next plan.
         Restore,
         /// Bootstraps the cluster with the other new members.
@@ -191,10 +172,6 @@ const TABLE: [Row; 19] = [
     (&[Unreachable, Incomplete, Expired], &[], &[], Case::StartAlone),
 ];
 
-fn fits<T: PartialEq>(column: &[T], fact: &T) -> bool {
-    column.is_empty() || column.contains(fact)
-}
-
 impl Facts {
     /// Returns the index of the first matching row. A test checks that there always is one.
     fn row(self) -> Option<usize> {
@@ -217,6 +194,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::tables::cell;
 
     #[test]
     fn every_combination_of_facts_is_in_the_table() {
@@ -237,10 +215,6 @@ mod tests {
 
     #[test]
     fn documented_table_matches() {
-        let cell = |words: Vec<&str>| match words.is_empty() {
-            true => "any".to_owned(),
-            false => words.join(", or "),
-        };
         let row = |(clusters, hosts, configs, case): &Row| {
             let cluster = cell(clusters.iter().map(|cluster| cluster.words()).collect());
             let host = cell(hosts.iter().map(|host| host.words()).collect());

@@ -1,5 +1,6 @@
-//! Whether Kubernetes works on a node. This one observation serves `status`, plans, and the
-//! [`gate`] between the nodes of a rollout.
+//! Whether Kubernetes works on a node, and which [`NodeState`] it is in. This one observation
+//! serves `status`, plans, the check of a saved plan, and the [`gate`] between the nodes of a
+//! rollout.
 //!
 //! It needs only the node's host: the node's name, its role, the endpoint and the credentials all
 //! come from the files there. So it is the same without a state, and no other host can delay it.
@@ -10,6 +11,8 @@ mod leases;
 pub mod nodes;
 mod observe;
 pub(super) mod probes;
+mod state;
+mod unfinished;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,6 +28,9 @@ use super::component::Component;
 use super::node::ADMIN_CONF;
 
 pub(super) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, explain_node, observe};
+pub(super) use self::state::NodeSigns;
+pub use self::state::NodeState;
+pub use self::unfinished::UnfinishedChanges;
 
 /// How long a report in the API may still be about the previous process. The controller manager
 /// marks a silent node after 50 seconds (`--node-monitor-grace-period`).
@@ -227,6 +233,10 @@ pub struct NodeHealth {
     pub api_server: Option<Readiness>,
     /// True if a CNI has put its configuration on the host.
     pub has_cni_config: bool,
+    /// True while `kubeadm init` has not succeeded on it.
+    pub is_initializing: bool,
+    /// What earlier runs have left unfinished on it.
+    pub unfinished: UnfinishedChanges,
     /// The parts that the node has.
     pub parts: BTreeMap<Part, Verdict>,
 }

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::leases::{self, Lease};
 use super::nodes::NodeObject;
 use super::{
-    Cause, NodeHealth, Part, Readiness, Verdict, evidence, object_in, probes, unix_time,
-    why_unusable,
+    Cause, NodeHealth, Part, Readiness, UnfinishedChanges, Verdict, evidence, object_in, probes,
+    unix_time, why_unusable,
 };
 use crate::kube::container::Container;
 use crate::kube::fields::{self, Fields};
@@ -21,7 +21,7 @@ use crate::kubeadm::api_client::{self, Route};
 use crate::kubeadm::certificates::KUBELET_CERTIFICATE;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::kubeconfig::Kubeconfig;
-use crate::kubeadm::node::{ADMIN_CONF, DIR, KUBELET, KUBELET_CONF, KUBELET_CONFIG};
+use crate::kubeadm::node::{ADMIN_CONF, DIR, INIT_CONFIG, KUBELET, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubeadm::programs;
 use crate::tls::Certificate;
 
@@ -75,7 +75,11 @@ pub(in crate::kubeadm) async fn observe(
     if purpose == Purpose::Gate {
         tokio::time::sleep(GATE_PAUSE).await;
     }
-    let observer = Observer::read(caller, purpose).await?;
+    let (observer, is_initializing, unfinished) = tokio::try_join!(
+        Observer::read(caller, purpose),
+        caller.exists(INIT_CONFIG),
+        UnfinishedChanges::read(caller)
+    )?;
     if !observer.is_node {
         let api_server = observer.api_server().await?;
         return Ok(NodeHealth { api_server, ..NodeHealth::default() });
@@ -96,6 +100,8 @@ pub(in crate::kubeadm) async fn observe(
         endpoint: observer.endpoint.clone(),
         api_server,
         has_cni_config,
+        is_initializing,
+        unfinished,
         parts: [(Part::Endpoint, endpoint.into()), (Part::Kubelet, kubelet)].into(),
     };
     observer.add_node(&mut health).await?;

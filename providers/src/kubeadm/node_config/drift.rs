@@ -45,7 +45,7 @@ pub(super) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
         excused: reading.excused.iter().map(|part| part.name().to_owned()).collect(),
         is_stopped: reading.is_set_up && is_control_plane && !has_api_server,
         lacks_ca_key: has_api_server && !reading.has_ca_key,
-        unfinished: reading.unfinished.clone(),
+        unfinished: reading.unfinished.programs.clone(),
         upgrade: reading.progress(),
         installed: Some(reading.installed.clone()),
         rejection,
@@ -163,7 +163,7 @@ impl<'a> Comparison<'a> {
     fn add_outdated(&self, drift: &mut Drift) {
         for outdated in &self.reading.outdated {
             // The plan restarts it anyway, to finish an interrupted change.
-            if self.reading.unfinished.contains(&outdated.program) {
+            if self.reading.unfinished.programs.contains(&outdated.program) {
                 continue;
             }
             if self.is_repaired_by_restart(&outdated.requirement, drift) {

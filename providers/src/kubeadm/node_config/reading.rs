@@ -14,7 +14,7 @@ use serde_json::{Value as Json, json};
 use super::installation::{self, Digests};
 use super::other_pods::{self, OtherPods};
 use super::upgrade::addons;
-use super::upgrade::progress::{Progress, UpgradeReading};
+use super::upgrade::progress::Progress;
 use super::{NodeAttrs, Running, waits};
 use crate::kube::container::Container;
 use crate::kube::encryption;
@@ -23,12 +23,12 @@ use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubeadm::api_client;
-use crate::kubeadm::backup::backup_of;
+
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
-use crate::kubeadm::declared::{Declared, Inherited, release_of};
+use crate::kubeadm::declared::{Declared, Inherited, release_of, reported_version};
 use crate::kubeadm::encryption::{Layout, installed};
-use crate::kubeadm::health::{self, NodeHealth, Parts};
+use crate::kubeadm::health::{self, Parts, Purpose, Readiness, UnfinishedChanges};
 use crate::kubeadm::in_effect::{self, Expected, Outdated, Programs};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
@@ -78,7 +78,8 @@ pub(super) struct Reading {
     pub version: Option<String>,
     /// The same for its kubelet.
     pub kubelet_version: Option<String>,
-    upgrade: UpgradeReading,
+    /// The version of kubeadm's add-ons.
+    addons: Option<String>,
     pub encryption: Option<encryption::Mount>,
     encryption_keys: Option<Layout>,
     pub documents: Documents,
@@ -91,8 +92,7 @@ pub(super) struct Reading {
     /// The alternative names in the API server's certificate, such as `DNS:kubernetes`.
     pub alt_names: Vec<String>,
     expire_at: Option<i64>,
-    /// The programs whose files have a backup.
-    pub unfinished: Vec<String>,
+    pub unfinished: UnfinishedChanges,
     /// What its running programs lack.
     pub outdated: Vec<Outdated>,
     /// Why its kubelet would ignore a configured setting, by the field.
@@ -146,18 +146,17 @@ impl ReadingRequest {
     pub(in crate::kubeadm) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let mut reading = self.read_files(caller).await?;
         if let Some(settings) = &self.settings {
-            let (generated, files, unfinished, api, excused, addons) = tokio::try_join!(
+            let (generated, files, config_maps, health, addons) = tokio::try_join!(
                 self.generate(caller, settings, &reading),
                 digests(caller, settings),
-                unfinished(caller, reading.version.as_deref()),
-                ask_api_server(caller, &reading),
-                excused(caller),
+                config_maps(caller, &reading),
+                Box::pin(health::observe(caller, Purpose::OneNode)),
                 addons_version(caller, &settings.wanted, &reading),
             )?;
-            let (is_ready, config_maps) = api;
-            reading.excused = excused;
-            reading.upgrade.addons = addons;
-            reading = Reading { generated, files, unfinished, is_ready, config_maps, ..reading };
+            reading.is_ready =
+                reading.version.is_some() && health.api_server == Some(Readiness::Ready);
+            reading.excused = health.excused();
+            reading = Reading { generated, files, config_maps, addons, ..reading };
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
             }
@@ -186,11 +185,12 @@ impl ReadingRequest {
     async fn read_files(&self, caller: &Caller) -> Result<Reading, WorldError> {
         let mut reading = Reading::default();
         // These share a round trip.
-        let (own_files, certificates, kubeadm_version, upgrade) = tokio::try_join!(
+        let (own_files, certificates, kubeadm_version, kubelet_version, unfinished) = tokio::try_join!(
             read_own_files(caller),
             ask(caller, certificates::queries()),
             ask(caller, vec![Query::KubeadmVersion]),
-            UpgradeReading::read(caller),
+            ask(caller, vec![Query::KubeletVersion]),
+            UnfinishedChanges::read(caller),
         )?;
         reading.add_own_files(own_files, self.address.is_some());
         reading.add_certificates(&certificates);
@@ -202,7 +202,10 @@ impl ReadingRequest {
             reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
         }
         if reading.is_set_up {
-            reading.add_upgrade(upgrade, self.address.is_some());
+            if let [Reply::Value(version)] = &kubelet_version[..] {
+                reading.kubelet_version = version.as_str().and_then(reported_version);
+            }
+            reading.add_unfinished(unfinished, self.address.is_some());
         }
         Ok(reading)
     }
@@ -327,28 +330,25 @@ impl Reading {
     pub fn progress(&self) -> Progress {
         Progress {
             config_map: self.config_maps.as_ref().and_then(Settings::version).map(str::to_owned),
-            addons: self.upgrade.addons.clone(),
-            is_unfinished: self.upgrade.components_from.is_some(),
-            is_kubelet_unfinished: self.upgrade.kubelet_from.is_some(),
+            addons: self.addons.clone(),
+            is_unfinished: self.unfinished.components_from.is_some(),
+            is_kubelet_unfinished: self.unfinished.kubelet_from.is_some(),
         }
     }
 
     /// Gives the half-upgraded parts their old versions.
-    fn add_upgrade(&mut self, mut upgrade: UpgradeReading, is_control_plane: bool) {
-        // The new kubeadm is installed last. Whoever finishes by hand installs it too, and the old
-        // version would then downgrade the node.
-        let has_new_kubeadm = self.version.is_some()
-            && self.version != upgrade.components_from
-            && self.kubeadm_version == self.version;
-        if has_new_kubeadm || !is_control_plane {
-            upgrade.components_from = None;
+    fn add_unfinished(&mut self, mut unfinished: UnfinishedChanges, is_control_plane: bool) {
+        if !is_control_plane {
+            unfinished.components_from = None;
         }
-        if let Some(old) = &upgrade.components_from {
+        if let Some(old) = &unfinished.components_from {
             self.version = Some(old.clone());
             self.documents.pods.retain(|_, pod| !pod.is_empty());
         }
-        self.kubelet_version = upgrade.kubelet_from.clone().or(upgrade.installed_kubelet.clone());
-        self.upgrade = upgrade;
+        if let Some(old) = &unfinished.kubelet_from {
+            self.kubelet_version = Some(old.clone());
+        }
+        self.unfinished = unfinished;
     }
 
     /// Returns what kubeadm generates from the wanted settings, if it has accepted them.
@@ -498,30 +498,13 @@ async fn digests_of(caller: &Caller, paths: Vec<String>) -> Result<Digests, Worl
     Ok(digests)
 }
 
-/// Returns the programs whose files an interrupted run has backed up.
-async fn unfinished(caller: &Caller, version: Option<&str>) -> Result<Vec<String>, WorldError> {
-    let mut programs = vec![(KUBELET, KUBELET_CONFIG.to_owned())];
-    programs.extend(Component::ALL.map(|component| (component.name(), component.manifest())));
-    let backups = programs.iter().map(|(_, path)| metadata(&backup_of(path, version)));
-    let replies = ask(caller, backups.collect()).await?;
-    let found = programs.iter().zip(replies).filter(|(_, reply)| matches!(reply, Reply::File(_)));
-    Ok(found.map(|((name, _), _)| (*name).to_owned()).collect())
-}
-
-/// Returns whether the host's API server is ready, and the ConfigMaps.
-async fn ask_api_server(
-    caller: &Caller,
-    reading: &Reading,
-) -> Result<(bool, Option<Settings>), WorldError> {
+/// Returns the ConfigMaps, if the host's API server serves them.
+async fn config_maps(caller: &Caller, reading: &Reading) -> Result<Option<Settings>, WorldError> {
     if reading.version.is_none() {
-        return Ok((false, None));
+        return Ok(None);
     }
-    let readiness = api_client::readiness(&caller.host).query;
-    let settings = api_client::settings(&caller.host).query;
-    let (readiness, settings) =
-        tokio::try_join!(caller.answer(&readiness), caller.answer(&settings))?;
-    let is_ready = matches!(readiness, Reply::Http { status: 200, .. });
-    Ok((is_ready, api_client::settings_in(&settings)))
+    let reply = caller.answer(&api_client::settings(&caller.host).query).await?;
+    Ok(api_client::settings_in(&reply))
 }
 
 async fn addons_version(
@@ -534,11 +517,6 @@ async fn addons_version(
     }
     let Some(ask) = addons::ask(&caller.host, declared) else { return Ok(None) };
     Ok(addons::version_in(&caller.answer(&ask.query).await?))
-}
-
-async fn excused(caller: &Caller) -> Result<Parts, WorldError> {
-    let reply = caller.answer(&health::ask(&caller.host).query).await?;
-    Ok(NodeHealth::of(&reply).unwrap_or_default().excused())
 }
 
 fn metadata(path: &str) -> Query {

@@ -11,7 +11,7 @@ use crate::kube::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::api_client;
 use crate::kubeadm::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::drain::{self, NodeQuery, Pods};
-use crate::kubeadm::health::{self, NodeHealth, Parts, Readiness};
+use crate::kubeadm::health::{self, NodeHealth, NodeState, Parts, Readiness};
 use crate::kubeadm::status::Kubernetes;
 
 /// A node, and where it runs.
@@ -84,6 +84,7 @@ pub(super) enum ApiServer {
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Survey {
     api_servers: BTreeMap<String, ApiServer>,
+    states: BTreeMap<String, NodeState>,
     failing: BTreeMap<String, Parts>,
     pods: BTreeMap<String, Pods>,
     /// The names of the Node objects, as far as the hosts decide them.
@@ -98,6 +99,7 @@ impl Survey {
         let mut survey = Survey::default();
         for name in &cluster.unusable {
             survey.api_servers.insert(name.clone(), ApiServer::Unreachable);
+            survey.states.insert(name.clone(), NodeState::Lost);
         }
         for node in &cluster.nodes {
             let mut taints = BTreeSet::new();
@@ -169,6 +171,13 @@ impl Survey {
                 Some(Readiness::Ready | Readiness::Unknown(_)) => {}
             }
         }
+        // Another run has begun to change it, and the steps of this plan would not finish that.
+        let state = NodeState::of(Some(&health), node.is_control_plane);
+        if state != self.state(node)
+            && let Some(unfinished) = state.unfinished_change()
+        {
+            return Some(format!("{name} is now {unfinished}"));
+        }
         let failed_before = self.failing(node);
         // A lease has no holder for some seconds whenever its leader changes.
         let mut own_parts = health.parts.iter().filter(|(part, _)| !part.is_shared());
@@ -187,6 +196,8 @@ impl Survey {
             Some(Some(Readiness::NotReady(_)) | None) => ApiServer::Down,
         };
         self.api_servers.insert(node.name.clone(), api_server);
+        self.states
+            .insert(node.name.clone(), NodeState::of(health.as_ref(), node.is_control_plane));
         let Some(health) = health else { return };
         self.failing.insert(node.name.clone(), health.excused());
         // A compromised worker could report another node's name. Of an unmanaged cluster, Quorate
@@ -196,6 +207,10 @@ impl Survey {
             self.registered.extend(health.name.clone().zip(assumed));
             self.names.extend(health.name.map(|name| (node.name.clone(), name)));
         }
+    }
+
+    pub(in crate::kubeadm) fn state(&self, node: &NodeHost) -> NodeState {
+        self.states.get(&node.name).copied().unwrap_or(NodeState::Serving)
     }
 
     pub(super) fn api_server(&self, node: &NodeHost) -> ApiServer {

@@ -7,9 +7,9 @@
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Reply};
 
-use super::{is_behind, reported_version};
+use super::is_behind;
 use crate::kubeadm::api_client::{self, Route};
-use crate::kubeadm::declared::Declared;
+use crate::kubeadm::declared::{Declared, reported_version};
 use crate::kubeadm::health::{object_in, why_unusable};
 
 /// Reads kube-proxy through a control plane node, unless it is not kubeadm's.

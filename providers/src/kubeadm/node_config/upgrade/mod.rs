@@ -92,10 +92,3 @@ pub(crate) fn starts_upgrade(module: &[&ScheduledObject<'_>]) -> bool {
 pub(in crate::kubeadm) fn wait_status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     waits::is_wait(step).then(|| waits::status(step, replies))
 }
-
-/// Returns a version that a host has reported, if it is one and is safe to print.
-fn reported_version(text: &str) -> Option<String> {
-    let version = text.trim().trim_start_matches('v');
-    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".+-".contains(letter);
-    (version.chars().all(is_plain) && release_of(version).is_ok()).then(|| version.to_owned())
-}

@@ -1,22 +1,15 @@
-//! How far the upgrade of a node has come, as its own host records it.
-//!
-//! A new manifest or binary does not show that the later steps have run. So a file has the old
-//! version from before the first step until after the last, and the node counts as having that
-//! version. The state could not say this: another operator or a CI job may resume without it.
+//! How far the upgrade of a node has come, and the steps that record that on its host.
 
-use quorate_engine::world::{Content, Host, Op, Query, Reply, Step, WorldError};
-use quorate_transport::services::Caller;
-use serde::{Deserialize, Serialize};
+use quorate_engine::world::{Content, Host, Op, Step};
 
-use super::reported_version;
 use crate::attrs::typed::record;
 use crate::host::files;
 use crate::host::steps::script;
 use crate::kubeadm::backup::{self, UPGRADE_DIR, UpgradeStage};
 use crate::kubeadm::component::Component;
-use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG, STOPPED};
+use crate::kubeadm::node::{self, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubeadm::node_config::waits;
-use crate::kubeadm::{binaries, certificates, programs};
+use crate::kubeadm::{binaries, certificates};
 
 /// kubeadm moves settings from the first of these files to the second, and never back.
 const KUBELET_FLAGS: [&str; 2] =
@@ -46,42 +39,6 @@ impl Progress {
         is_unfinished: false,
         is_kubelet_unfinished: false,
     };
-}
-
-/// What a host has that only an upgrade needs.
-#[derive(Default, Serialize, Deserialize)]
-pub(in crate::kubeadm::node_config) struct UpgradeReading {
-    /// The old version of half-upgraded components.
-    pub components_from: Option<String>,
-    /// The old version of a half-upgraded kubelet.
-    pub kubelet_from: Option<String>,
-    pub installed_kubelet: Option<String>,
-    pub addons: Option<String>,
-}
-
-impl UpgradeReading {
-    /// Reads all but the add-ons.
-    pub async fn read(caller: &Caller) -> Result<UpgradeReading, WorldError> {
-        let paths = [UpgradeStage::Components, UpgradeStage::Kubelet].map(UpgradeStage::record);
-        let (records, kubelet, is_stopped) = tokio::try_join!(
-            programs::texts(caller, &paths),
-            programs::ask(caller, vec![Query::KubeletVersion]),
-            caller.exists(STOPPED),
-        )?;
-        let mut reading = UpgradeReading::default();
-        if let [components, kubelet] = &records[..] {
-            reading.components_from = reported_version(components);
-            reading.kubelet_from = reported_version(kubelet);
-        }
-        // Resuming would bring back the manifest that a restore has moved aside.
-        if is_stopped {
-            reading.components_from = None;
-        }
-        if let [Reply::Value(version)] = &kubelet[..] {
-            reading.installed_kubelet = version.as_str().and_then(reported_version);
-        }
-        Ok(reading)
-    }
 }
 
 impl UpgradeStage {
