@@ -38,7 +38,7 @@ use quorate_providers::etcd_api::{
 };
 use quorate_providers::kube::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
-use quorate_providers::kubeadm::drain::NodeChange;
+use quorate_providers::kubeadm::drain::NodeEdit;
 use quorate_providers::kubeadm::encryption::Key;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
@@ -750,7 +750,7 @@ impl ServiceSimulator for Simulation {
 
     fn change(&self, world: &mut World, request: &Json) -> Result<(), String> {
         if let Some(call) = request.get("api_server") {
-            if let Ok(change) = NodeChange::deserialize(&call["ChangeNode"]) {
+            if let Ok(change) = NodeEdit::deserialize(&call["ChangeNode"]) {
                 return self.inner().change_node(&change);
             }
             if let Ok(edit) = ManifestEdit::deserialize(&call["EditManifest"]) {

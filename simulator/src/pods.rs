@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::world::{Requirement, StartRequirement};
-use quorate_providers::kubeadm::drain::NodeChange;
+use quorate_providers::kubeadm::drain::NodeEdit;
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 
@@ -170,7 +170,7 @@ impl Workload {
 
 impl Inner {
     /// Updates a Node object as the real client does, and evicts the pods that it would.
-    pub(super) fn change_node(&mut self, change: &NodeChange) -> Result<(), String> {
+    pub(super) fn change_node(&mut self, change: &NodeEdit) -> Result<(), String> {
         if !self.api_servers.keys().any(|host| self.is_served(host)) {
             return Err("the API server is unreachable".to_owned());
         }
@@ -188,7 +188,7 @@ impl Inner {
         if node["metadata"]["labels"].get("node-role.kubernetes.io/control-plane").is_some() {
             self.kubernetes.mark(name);
         }
-        if let NodeChange::Taint(..) | NodeChange::Mark(..) = change {
+        if let NodeEdit::Taint(..) | NodeEdit::Mark(..) = change {
             self.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
         }
         self.workload.updated_nodes.insert(name.to_owned(), node);

@@ -22,7 +22,7 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::drain::{NodeChange, NodeQuery};
+use super::drain::{NodeEdit, NodeQuery};
 use super::encryption::installed::KeysRequest;
 use super::encryption::usage;
 use super::health::{Purpose, observe};
@@ -78,7 +78,7 @@ enum Call {
     SetEtcd(Option<ExternalEtcd>),
     SetLocalEtcd(LocalEtcd),
     Nodes(NodeQuery),
-    ChangeNode(NodeChange),
+    ChangeNode(NodeEdit),
     EditManifest(ManifestEdit),
 }
 
@@ -201,7 +201,7 @@ pub(super) fn query_nodes(host: &Host, query: NodeQuery) -> Ask {
 }
 
 /// Returns the operation that drains or uncordons a node.
-pub(super) fn change_node(change: NodeChange, what: String) -> Op {
+pub(super) fn change_node(change: NodeEdit, what: String) -> Op {
     Op::Call { request: request(Call::ChangeNode(change)), what }
 }
 

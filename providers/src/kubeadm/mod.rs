@@ -9,6 +9,7 @@ mod ca_key;
 pub mod certificates;
 mod cluster;
 mod component;
+mod decision_table;
 mod declared;
 mod declared_file;
 pub mod drain;

@@ -37,7 +37,7 @@ pub(in crate::kubeadm) enum NodeQuery {
 
 /// A change of the node with this name. It succeeds if there is no such node.
 #[derive(Debug, Serialize, Deserialize)]
-pub enum NodeChange {
+pub enum NodeEdit {
     /// Cordons it, and requests the eviction of each pod once.
     Drain(String),
     /// Uncordons it after a drain that did not finish, unless it is broken.
@@ -69,7 +69,7 @@ pub(in crate::kubeadm) fn decode<T: DeserializeOwned>(reply: Option<&Reply>) -> 
     serde_json::from_slice::<Result<T, String>>(bytes).map_err(|error| error.to_string())?
 }
 
-impl NodeChange {
+impl NodeEdit {
     /// Returns the name of the node.
     pub fn node(&self) -> &str {
         let (Self::Drain(name)
@@ -83,15 +83,15 @@ impl NodeChange {
     /// Changes the Node object of a node with these pods, and returns the pods to evict then.
     pub fn edit(&self, node: &mut Json, pods: &[Json]) -> Vec<Pod> {
         match self {
-            NodeChange::Drain(_) => {
+            NodeEdit::Drain(_) => {
                 cordon::begin(node, pods);
                 let to_evict = Pods::of(node, pods, &[]).to_evict.into_iter();
                 return to_evict.filter(|pod| !pod.is_terminating).collect();
             }
-            NodeChange::GiveUp(_) if Scheduling::of(node).ready != Ready::True => {}
-            NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => cordon::end(node),
-            NodeChange::Taint(_, change) => change.edit(node),
-            NodeChange::Mark(_, marks) => marks.edit(node),
+            NodeEdit::GiveUp(_) if Scheduling::of(node).ready != Ready::True => {}
+            NodeEdit::GiveUp(_) | NodeEdit::Uncordon(_) => cordon::end(node),
+            NodeEdit::Taint(_, change) => change.edit(node),
+            NodeEdit::Mark(_, marks) => marks.edit(node),
         }
         Vec::new()
     }
@@ -99,10 +99,10 @@ impl NodeChange {
     pub(in crate::kubeadm) async fn run(&self, caller: &Caller) -> Result<Reply, WorldError> {
         // The step of a drain repeats it, and reports each failure at once.
         let (verb, attempts) = match self {
-            NodeChange::Drain(_) => ("Draining", 1),
-            NodeChange::GiveUp(_) | NodeChange::Uncordon(_) => ("Uncordoning", MAX_ATTEMPTS),
-            NodeChange::Taint(..) => ("Changing the taints of", MAX_ATTEMPTS),
-            NodeChange::Mark(..) => ("Labeling", MAX_ATTEMPTS),
+            NodeEdit::Drain(_) => ("Draining", 1),
+            NodeEdit::GiveUp(_) | NodeEdit::Uncordon(_) => ("Uncordoning", MAX_ATTEMPTS),
+            NodeEdit::Taint(..) => ("Changing the taints of", MAX_ATTEMPTS),
+            NodeEdit::Mark(..) => ("Labeling", MAX_ATTEMPTS),
         };
         let mut failure = String::new();
         for _ in 0..attempts {

@@ -15,7 +15,7 @@ use quorate_engine::world::{Host, NodeEffect, Op, Reply, Retry, Step};
 
 use super::api_client;
 
-pub use self::api::NodeChange;
+pub use self::api::NodeEdit;
 pub(super) use self::api::{NodeQuery, decode};
 pub use self::pods::Pod;
 pub(super) use self::pods::Pods;
@@ -28,8 +28,8 @@ const DRAINED: &str = "drained";
 pub(super) fn step(via: &Host, name: &str) -> Step {
     let evict = format!("cordon {name} and evict its pods");
     let retry = Retry {
-        call: api_client::change_node(NodeChange::Drain(name.to_owned()), evict),
-        undo: api_client::change_node(NodeChange::GiveUp(name.to_owned()), "uncordon it".into()),
+        call: api_client::change_node(NodeEdit::Drain(name.to_owned()), evict),
+        undo: api_client::change_node(NodeEdit::GiveUp(name.to_owned()), "uncordon it".into()),
     };
     let wait = Op::Await {
         condition: DRAINED.into(),
@@ -45,7 +45,7 @@ pub(super) fn step(via: &Host, name: &str) -> Step {
 /// Returns the step that ends a drain of this run or an earlier one.
 pub(super) fn uncordon(via: &Host, name: &str) -> Step {
     let what = format!("uncordon {name} if Quorate cordoned it");
-    Step::on(via, api_client::change_node(NodeChange::Uncordon(name.to_owned()), what))
+    Step::on(via, api_client::change_node(NodeEdit::Uncordon(name.to_owned()), what))
 }
 
 /// Evaluates a drain. Returns `None` for other steps.

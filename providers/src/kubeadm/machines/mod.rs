@@ -21,7 +21,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::existing_nodes::{self, ExistingNodes, Transition};
+use super::health::NodeState;
 use super::node::sets_up_node;
+use super::node_config;
 use super::status::Kubernetes;
 use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
 use crate::host::node_programs::effects_of;
@@ -64,9 +66,6 @@ impl Machines for RollingMachines {
                 "kubeadm_cluster" => {
                     planner.remove_control_plane_nodes(object);
                     planner.upgrade_nodes(object);
-                }
-                "kubeadm_join" if object.addr.is_on_lost_host() => {
-                    planner.remove_returned_node(object)
                 }
                 "kubeadm_join" => {
                     planner.register_again(object);
@@ -157,6 +156,25 @@ impl<'a> Planner<'a> {
         let (rollout, node) = self.node_on(host)?;
         let is_reinstalled = rollout.joining.iter().any(|new| new.host.address() == host.address());
         if is_reinstalled { None } else { Some((rollout, node)) }
+    }
+
+    /// Returns the state in which this plan has found a node.
+    fn state_of(&self, node: &NodeHost) -> NodeState {
+        if self.plan.unusable.contains(&node.host) {
+            return NodeState::Lost;
+        }
+        let planned = self.plan.objects.iter().filter(|object| kind(object) == "kubeadm_node");
+        let mut refreshed = planned.filter_map(|object| object.before);
+        if let Some(object) = refreshed.find(|object| is_on(object, &node.host)) {
+            return node_config::state_of(object);
+        }
+        // A plan with -target has not read it.
+        let stored = (self.plan.stored)(&["kubeadm_node"]);
+        let is_reinstalled = removal::setups(self.plan).any(|(_, host)| *host == node.host);
+        match stored.iter().find(|(_, object)| is_on(object, &node.host)) {
+            Some((_, object)) if !is_reinstalled => node_config::state_of(object),
+            _ => NodeState::Empty,
+        }
     }
 
     fn runs_static_pod_member(&self, host: &Host) -> bool {

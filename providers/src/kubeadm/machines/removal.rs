@@ -14,6 +14,8 @@ use quorate_engine::world::{Host, Step};
 use super::{Planner, Rank, is_on, kind};
 use crate::host::steps;
 use crate::kubeadm::cluster::{self, ControlPlaneAttrs, is_managed};
+use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
+use crate::kubeadm::health::NodeState;
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
 use crate::kubeadm::{join, node};
@@ -61,7 +63,11 @@ fn lists(cluster: &Value, node: &NodeHost) -> bool {
 }
 
 impl<'a> Planner<'a> {
+    /// Returns `None` for the object of a lost host, which no cluster lists any more.
     pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a Rollout> {
+        if object.addr.is_on_lost_host() {
+            return None;
+        }
         let name = Kubernetes::name_of(&object.addr.module);
         self.clusters.iter().find(|rollout| rollout.cluster.name == name)
     }
@@ -81,7 +87,7 @@ impl<'a> Planner<'a> {
             let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
             // A successor joins only after this job, and a lost host cannot be asked.
             let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
-            if has_successor || self.plan.unusable.contains(&node.host) {
+            if has_successor || self.removal_of(object, node) == NodeChange::Forget {
                 turn.gate = None;
             }
             before.extend(turn.before_stop());
@@ -112,18 +118,46 @@ impl<'a> Planner<'a> {
         self.plan.objects.iter().filter(|other| other.addr.module == object.addr.module)
     }
 
+    /// Returns what happens to a node that `object` no longer declares.
+    fn removal_of(&self, object: &ObjectChange<'_>, node: &NodeHost) -> NodeChange {
+        let state =
+            if object.addr.is_on_lost_host() { NodeState::Returned } else { self.state_of(node) };
+        decide(&node.name, state, NodeDemand::Removal)
+    }
+
     /// Protects the removal of a `kubeadm_join`.
     pub(super) fn remove_node(&mut self, object: &ObjectChange<'_>) {
-        let Some(rollout) = self.cluster_of(object) else { return };
-        self.uncordon_nodes_that_stay(rollout, object);
+        let Some(node) = recorded_nodes(object).pop() else { return };
+        let rollout = self.cluster_of(object);
+        if let Some(rollout) = rollout {
+            self.uncordon_nodes_that_stay(rollout, object);
+        }
         let Some((job, _)) = object.destroy else {
-            return self.finish_removal_from_lost_host(rollout, object);
+            if let Some(rollout) = rollout {
+                self.finish_removal_from_lost_host(rollout, object);
+            }
+            return;
         };
-        let Some(node) = &leaving_nodes(object).pop() else { return };
+        match (self.removal_of(object, &node), rollout) {
+            (NodeChange::CleanUp, _) => self.remove_returned_node(object, job, node),
+            (change, Some(rollout)) => self.remove_listed_node(rollout, object, job, &node, change),
+            (_, None) => {}
+        }
+    }
+
+    /// Protects the `job` that removes a node which the state still lists.
+    fn remove_listed_node(
+        &mut self,
+        rollout: &Rollout,
+        object: &ObjectChange<'_>,
+        job: Job,
+        node: &NodeHost,
+        change: NodeChange,
+    ) {
         self.request_survey(rollout, node);
         let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
         let mut protection = Protection::default();
-        let is_usable = !self.plan.unusable.contains(&node.host);
+        let is_usable = change != NodeChange::Forget;
         if !is_usable {
             turn.gate = None;
         }
@@ -179,13 +213,12 @@ impl<'a> Planner<'a> {
 
     /// Protects the removal of a `kubeadm_join` from a lost host that is back. Its kubelet has
     /// registered again at boot, without any taint, and so may have pods.
-    pub(super) fn remove_returned_node(&mut self, object: &ObjectChange<'_>) {
-        let Some((job, _)) = object.destroy else { return };
+    fn remove_returned_node(&mut self, object: &ObjectChange<'_>, job: Job, node: NodeHost) {
         let Some((_, original)) = object.addr.split_lost_host() else { return };
         let name = Kubernetes::name_of(&original.module);
         let mut clusters = self.clusters.iter();
         let Some(rollout) = clusters.find(|rollout| rollout.cluster.name == name) else { return };
-        let Some(node) = recorded_nodes(object).pop() else { return };
+
         // Nothing counts on its API server any more, so it leaves as a worker does.
         let node = &NodeHost { is_control_plane: false, ..node };
         let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);

@@ -19,7 +19,10 @@ use quorate_engine::world::{Op, Step};
 use super::{Planner, Rank, kind, removal, rollout_of};
 use crate::kubeadm::cluster;
 use crate::kubeadm::component::Component;
-use crate::kubeadm::node_config::upgrade::{KubeadmUpgrade, NodeUpgrade, is_behind};
+use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
+use crate::kubeadm::node_config::upgrade::{
+    KubeadmUpgrade, NodeUpgrade, NodeVersions, is_behind, wanted_version,
+};
 use crate::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Rollout};
 
 /// A running node that the plan covers.
@@ -72,11 +75,16 @@ impl<'a> Planner<'a> {
         }
         let Some(configured) = cluster.after else { return };
         let Some(rollout) = self.cluster_of(cluster) else { return };
-        let mut nodes = self.running_nodes(cluster, configured);
+        let mut nodes = match self.running_nodes(cluster, configured) {
+            Ok(nodes) => nodes,
+            Err(why) => return self.result.warnings.push(postponed(&why)),
+        };
         if !nodes.iter().any(|node| node.needs_upgrade() && node.job.is_some()) {
             return;
         }
-        if let Some(why) = missing_node(configured, &nodes).or_else(|| self.other_work(cluster)) {
+        if let Some(why) =
+            self.missing_node(configured, &nodes).or_else(|| self.other_work(cluster))
+        {
             return self.result.warnings.push(postponed(&why));
         }
         let advice = advice(&nodes);
@@ -106,20 +114,62 @@ impl<'a> Planner<'a> {
         self.result.protections.push((first_job, protection));
     }
 
-    fn running_nodes(&self, cluster: &ObjectChange<'_>, configured: &Value) -> Vec<Node<'a>> {
-        let node = |object: &'a ObjectChange<'a>| {
-            let upgrade = NodeUpgrade::of(object.before?, object.after?, configured)?;
-            let (_, machine) = self.node_on(upgrade.host())?;
-            Some(Node {
-                addr: object.addr,
-                job: object.apply.map(|(job, _)| job),
-                machine,
-                upgrade,
-            })
-        };
+    /// Returns the nodes that kubeadm has set up, if they declare a version.
+    ///
+    /// # Errors
+    /// Says which node needs an upgrade that cannot be planned, and why.
+    fn running_nodes(
+        &self,
+        cluster: &ObjectChange<'_>,
+        configured: &Value,
+    ) -> Result<Vec<Node<'a>>, String> {
         let module =
             self.plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
-        module.filter(|object| kind(object) == "kubeadm_node").filter_map(node).collect()
+        let mut nodes = Vec::new();
+        for object in module.filter(|object| kind(object) == "kubeadm_node") {
+            let Some((before, after)) = object.before.zip(object.after) else { continue };
+            let Some(to) = wanted_version(after) else { continue };
+            let Some(versions) = NodeVersions::of(before) else { continue };
+            let is_behind = versions.need_upgrade(&to);
+            let node =
+                NodeUpgrade::of(versions, to, [before, after], configured).and_then(|upgrade| {
+                    let (_, machine) =
+                        self.node_on(upgrade.host()).ok_or("its host is not listed as a node")?;
+                    Ok(Node {
+                        addr: object.addr,
+                        job: object.apply.map(|(job, _)| job),
+                        machine,
+                        upgrade,
+                    })
+                });
+            match node {
+                Ok(node) => nodes.push(node),
+                Err(why) if is_behind => {
+                    return Err(format!("{} cannot be upgraded: {why}", object.addr));
+                }
+                // It has nothing to do. If others have, `missing_node` names it.
+                Err(_) => {}
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// Says which control plane node cannot take part. It would come back with an API server that
+    /// is older than the kubelets, and the cluster has one API server less to spare.
+    fn missing_node(&self, cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
+        let takes_part = |name: &str| {
+            let node = nodes.iter().find(|node| node.machine.name == name);
+            node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
+        };
+        let missing =
+            cluster::node_hosts(cluster).into_iter().find(|node| !takes_part(&node.name))?;
+        let why = match decide(&missing.name, self.state_of(&missing), NodeDemand::NewVersion) {
+            NodeChange::Wait => "is unreachable or excluded",
+            NodeChange::SetUp => "has yet to join",
+            NodeChange::LeaveStopped => "has no manifest for its API server",
+            _ => "is left out of this plan",
+        };
+        Some(format!("{} {why}", missing.name))
     }
 
     /// Says what else the plan does that comes first. It may be the repair that the upgrade needs,
@@ -177,17 +227,6 @@ impl<'a> Planner<'a> {
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, turn.disruption));
     }
-}
-
-/// Names a control plane node that cannot take part. It would come back with an API server that is
-/// older than the kubelets, and the cluster has one API server less to spare.
-fn missing_node(cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
-    let takes_part = |name: &str| {
-        let node = nodes.iter().find(|node| node.machine.name == name);
-        node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
-    };
-    let missing = cluster::node_hosts(cluster).into_iter().find(|node| !takes_part(&node.name))?;
-    Some(format!("{} has yet to join, or is stopped, unreachable or excluded", missing.name))
 }
 
 fn changes_hosts(object: &ObjectChange<'_>) -> bool {

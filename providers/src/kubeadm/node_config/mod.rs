@@ -41,6 +41,7 @@ use self::upgrade::progress::Progress;
 use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
 use super::encryption::Layout;
+use super::health::{NodeSigns, NodeState, Part, Parts};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes, record};
 use crate::{attrs, import_id, rules};
@@ -111,6 +112,23 @@ impl Condition {
         obstacle: None,
         effect: Effect::FULL,
     };
+
+    /// Returns the parts of its health that are not known to work.
+    fn failing(&self) -> Parts {
+        self.excused.iter().filter_map(|name| Part::named(name)).collect()
+    }
+
+    fn state(&self, is_set_up: bool) -> NodeState {
+        let signs = NodeSigns {
+            is_set_up,
+            is_stopped: self.is_stopped,
+            is_half_changed: !self.unfinished.is_empty(),
+            is_upgrading_components: self.upgrade.is_unfinished,
+            is_upgrading_kubelet: self.upgrade.is_kubelet_unfinished,
+            failing: self.failing(),
+        };
+        signs.state()
+    }
 }
 
 attributes! {
@@ -156,6 +174,12 @@ attributes! {
 pub(super) fn has_api_server(object: &Value) -> bool {
     let node = NodeAttrs::of(object);
     node.address().is_some() && node.running().is_some()
+}
+
+/// Returns the state in which a refresh has found a node.
+pub(super) fn state_of(object: &Value) -> NodeState {
+    let node = NodeAttrs::of(object);
+    node.condition().unwrap_or(Condition::HEALTHY).state(node.running().is_some())
 }
 
 /// Returns true if a refresh has found that the node's API server is not ready.

@@ -18,8 +18,8 @@ use crate::attrs::typed::Names;
 use crate::host::files;
 use crate::kube::fields;
 use crate::kubeadm::component::Component;
+use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
-use crate::kubeadm::health::{Part, Parts};
 use crate::kubeadm::upgrade_checks;
 
 /// The inputs of a plan, parsed.
@@ -80,13 +80,10 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         planned.after = attrs::with(&Declared::storable(prior), of_etcd.into_iter().flatten());
         return Ok(planned);
     }
-    match &running {
-        Some(running) => {
-            case.yield_to_manual_upgrade(running);
-            case.converge(running, &mut planned)?;
-        }
-        None => case.await_setup(&mut planned)?,
+    if let Some(running) = &running {
+        case.yield_to_manual_upgrade(running);
     }
+    case.converge(running.as_ref(), &mut planned)?;
     // `machines/upgrade.rs` adds the steps of an upgrade.
     if !planned.steps.is_empty() || case.awaits_upgrade() {
         planned.steps.push(waits::read_again(&case.node));
@@ -108,11 +105,85 @@ impl Case<'_> {
         Ok(())
     }
 
-    /// Plans for a node that runs.
-    fn converge(&self, running: &Running, planned: &mut Planned) -> Result<(), Refusal> {
+    /// Looks up the node's change in the decision table, and plans it.
+    fn converge(&self, running: Option<&Running>, planned: &mut Planned) -> Result<(), Refusal> {
+        let mut notes = Vec::new();
+        let mut work = match running {
+            Some(running) => self.demanded_work(running, &mut notes, planned)?,
+            None => Work::default(),
+        };
+        let state = self.condition.state(running.is_some());
+        let change = decide(&self.node.node_name, state, self.demand(running, &work));
+        match (change, running) {
+            (NodeChange::SetUp, _) => self.await_setup(planned),
+            (NodeChange::Reconfigure, Some(running)) => self.change(running, work, notes, planned),
+            (NodeChange::ReturnToOldVersion, Some(running)) => {
+                self.add_return(running, &mut work, &mut notes)?;
+                self.change(running, work, notes, planned)
+            }
+            (NodeChange::Finish, Some(running)) => {
+                self.add_unfinished(&mut work, &mut notes);
+                // The interrupted change was itself a return to the old version.
+                if self.condition.upgrade.is_unfinished && !self.is_renewal_only {
+                    self.add_return(running, &mut work, &mut notes)?;
+                }
+                self.change(running, work, notes, planned)
+            }
+            // The steps of an upgrade or a removal depend on all nodes, so the rollout adds them.
+            _ => Ok(()),
+        }
+    }
+
+    /// Plans the steps of some work, and their rollback.
+    fn change(
+        &self,
+        running: &Running,
+        work: Work,
+        notes: Vec<String>,
+        planned: &mut Planned,
+    ) -> Result<(), Refusal> {
+        if work.restarted.contains(&Component::ApiServer) && self.is_last_api_server() {
+            let rule = "The only API server that responds gets no new settings or certificates, \
+                        because a restart would take Kubernetes down.";
+            *planned = Planned::held_back(self.request, rule);
+            return Ok(());
+        }
+        let procedure = Procedure {
+            node: &self.node,
+            running,
+            recorded: &self.recorded,
+            wanted: &self.wanted,
+            work: &work,
+            is_renewal_only: self.is_renewal_only,
+            cluster_version: self.cluster_version(running),
+            is_serving: !self.condition.is_unready,
+            excused: self.condition.failing(),
+            now: self.request.now,
+        };
+        let pods = &self.condition.effect.other_pods;
+        let changed = procedure.other_files();
+        planned.warnings.extend(other_pods::warnings(&self.node.node_name, pods, &changed));
+        let (steps, rollback) = procedure.steps()?;
+        planned.steps = steps;
+        if work.keys.is_some() {
+            planned.unseals = encryption::sealed_keys(self.request.config);
+        }
+        planned.rollback = Some(rollback);
+        planned.notes = notes;
+        planned.rollout_rank = Some(self.rank());
+        Ok(())
+    }
+
+    /// Returns what the configuration, the drift and the certificates ask for, and refuses what the
+    /// node cannot get.
+    fn demanded_work(
+        &self,
+        running: &Running,
+        notes: &mut Vec<String>,
+        planned: &mut Planned,
+    ) -> Result<Work, Refusal> {
         self.check_address()?;
         let mut work = Work::default();
-        let mut notes = Vec::new();
         if !self.is_renewal_only {
             self.check_version()?;
             self.check_cgroup_driver(running)?;
@@ -130,54 +201,35 @@ impl Case<'_> {
             planned.warnings.extend(self.unchecked_warning());
             planned.warnings.extend(self.encryption_warning(running));
             planned.warnings.extend(installation::override_warning(self.request, &self.condition));
-            self.add_drift(&mut work, &mut notes);
-            self.add_keys(running, &mut work, &mut notes)?;
+            self.add_drift(&mut work, notes);
+            self.add_keys(running, &mut work, notes)?;
             if let Some(version) = installation::needed(self.request, running, &self.condition) {
                 let name = &self.node.node_name;
                 notes.push(format!("install Quorate's Kubernetes {version} on {name}"));
                 work.install(version);
             }
         }
-        // Moving a manifest back would start an API server that must stay stopped.
-        if self.condition.is_stopped {
-            return Ok(());
+        // It renews nothing, so its warnings about a renewal would be false.
+        if !self.condition.is_stopped {
+            self.add_renewal(running, &mut work, notes, planned)?;
         }
-        self.add_renewal(running, &mut work, &mut notes, planned)?;
-        self.add_unfinished(&mut work, &mut notes);
-        self.add_return(running, &mut work, &mut notes)?;
-        if work == Work::default() {
-            return Ok(());
+        Ok(work)
+    }
+
+    fn demand(&self, running: Option<&Running>, work: &Work) -> NodeDemand {
+        let has_work = *work != Work::default();
+        if self.is_renewal_only {
+            return if has_work { NodeDemand::Renewal } else { NodeDemand::Unchanged };
         }
-        if work.restarted.contains(&Component::ApiServer) && self.is_last_api_server() {
-            let rule = "The only API server that responds gets no new settings or certificates, \
-                        because a restart would take Kubernetes down.";
-            *planned = Planned::held_back(self.request, rule);
-            return Ok(());
+        if has_work {
+            NodeDemand::Settings
+        } else if running.is_some_and(|running| self.is_upgrade_withdrawn(running)) {
+            NodeDemand::OldVersion
+        } else if self.awaits_upgrade() {
+            NodeDemand::NewVersion
+        } else {
+            NodeDemand::Unchanged
         }
-        let procedure = Procedure {
-            node: &self.node,
-            running,
-            recorded: &self.recorded,
-            wanted: &self.wanted,
-            work: &work,
-            is_renewal_only: self.is_renewal_only,
-            cluster_version: self.cluster_version(running),
-            is_serving: !self.condition.is_unready,
-            excused: self.excused(),
-            now: self.request.now,
-        };
-        let pods = &self.condition.effect.other_pods;
-        let changed = procedure.other_files();
-        planned.warnings.extend(other_pods::warnings(&self.node.node_name, pods, &changed));
-        let (steps, rollback) = procedure.steps()?;
-        planned.steps = steps;
-        if work.keys.is_some() {
-            planned.unseals = encryption::sealed_keys(self.request.config);
-        }
-        planned.rollback = Some(rollback);
-        planned.notes = notes;
-        planned.rollout_rank = Some(self.rank());
-        Ok(())
     }
 
     fn declared_version(&self) -> Option<String> {
@@ -234,8 +286,7 @@ impl Case<'_> {
         self.condition.upgrade.is_unfinished && self.declared_version() == running.version
     }
 
-    /// Takes a half-upgraded node back to its old version, if that is declared, or if the node
-    /// changes in another way. Its files would otherwise be a mix that no kubeadm generates.
+    /// Takes a half-upgraded node back to its old version.
     fn add_return(
         &self,
         running: &Running,
@@ -243,12 +294,6 @@ impl Case<'_> {
         notes: &mut Vec<String>,
     ) -> Result<(), Refusal> {
         let Some(old) = &running.version else { return Ok(()) };
-        if !self.condition.upgrade.is_unfinished || self.is_renewal_only {
-            return Ok(());
-        }
-        if *work == Work::default() && !self.is_upgrade_withdrawn(running) {
-            return Ok(());
-        }
         self.check_no_obstacle()?;
         work.abandon_upgrade();
         notes.push(format!("return {} to Kubernetes {old}", self.node.node_name));
@@ -278,13 +323,9 @@ impl Case<'_> {
             (true, false) => 1,
             (false, true) => 2,
             // A healthy node may have the only scheduler or controller manager that works.
-            (false, false) if self.excused().iter().any(|part| !part.is_shared()) => 3,
+            (false, false) if self.condition.failing().iter().any(|part| !part.is_shared()) => 3,
             (false, false) => 4,
         }
-    }
-
-    fn excused(&self) -> Parts {
-        self.condition.excused.iter().filter_map(|name| Part::named(name)).collect()
     }
 
     fn is_control_plane(&self) -> bool {
@@ -429,9 +470,6 @@ impl Case<'_> {
 
     /// An interrupted run may have changed files that the programs have not loaded yet.
     fn add_unfinished(&self, work: &mut Work, notes: &mut Vec<String>) {
-        if self.condition.unfinished.is_empty() {
-            return;
-        }
         notes.push(format!("finish the interrupted change of {}", self.node.node_name));
         work.is_resumed = true;
         for name in &self.condition.unfinished {

@@ -23,7 +23,7 @@ use crate::host::steps;
 use crate::kube::fields;
 use crate::kube::taint::{Taint, TaintChange};
 use crate::kubeadm::api_client;
-use crate::kubeadm::drain::NodeChange;
+use crate::kubeadm::drain::NodeEdit;
 use crate::kubeadm::turn::NodeHost;
 
 /// Where kubeadm writes the kubelet's flags.
@@ -59,7 +59,7 @@ impl Registered<'_> {
             if change.added.contains(&Taint::of_control_plane()) {
                 planned.warnings.push(takes_no_pods(&self.node.name));
             }
-            let change = NodeChange::Taint(self.node.name.clone(), change);
+            let change = NodeEdit::Taint(self.node.name.clone(), change);
             planned.steps.push(Step::on(via, api_client::change_node(change, what)));
         }
         Ok(())

@@ -15,7 +15,7 @@ use crate::host::{steps, unit};
 use crate::kube::node_marks::{self, NodeMarks};
 use crate::kube::taint::TaintChange;
 use crate::kubeadm::api_client::{self, Route};
-use crate::kubeadm::drain::NodeChange;
+use crate::kubeadm::drain::NodeEdit;
 use crate::kubeadm::health::{object_in, why_unusable};
 use crate::kubeadm::node::{KUBELET, KUBELET_CONF, runs};
 use crate::kubeadm::restart;
@@ -63,7 +63,7 @@ impl Registered<'_> {
             limit: LIMIT,
             retry: None,
         };
-        let mark = NodeChange::Mark(name.clone(), self.marks());
+        let mark = NodeEdit::Mark(name.clone(), self.marks());
         let mark = api_client::change_node(mark, format!("give {name} its role and its taints"));
         planned.steps.extend([
             restart::until_ready(via),

@@ -1,6 +1,7 @@
 //! The rolling procedure for machines, on a member, two control plane nodes and two workers.
 
 mod kills;
+mod node_plans;
 mod reboots;
 mod registration;
 mod removals;

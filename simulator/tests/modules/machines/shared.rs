@@ -55,7 +55,7 @@ impl Cluster {
     }
 
     /// Returns the cluster on [`THREE`], with a pod on `cp0`.
-    async fn shared() -> Cluster {
+    pub(super) async fn shared() -> Cluster {
         static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
         let create = async || {
             let cluster = Cluster::empty();

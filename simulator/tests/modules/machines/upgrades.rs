@@ -17,15 +17,15 @@ use crate::latency::Latency;
 use crate::reconfiguration::assert_contains;
 use crate::{sweep, text};
 
-const OLD: &str = "1.34.1";
-const NEW: &str = "1.35.0";
+pub(super) const OLD: &str = "1.34.1";
+pub(super) const NEW: &str = "1.35.0";
 const NODES: [&str; 4] = ["cp0", "cp1", "worker0", "worker1"];
 const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
 const POSTPONED: &str = "Kubernetes upgrade is postponed";
 /// A part of the command that upgrades the components.
 const KUBEADM_UPGRADE: &str = "--certificate-renewal";
 
-fn at(version: &str) -> String {
+pub(super) fn at(version: &str) -> String {
     let inputs = format!(
         r#"kubernetes_version = "{version}"
         encryption_keys = ["key1"]
@@ -36,7 +36,7 @@ fn at(version: &str) -> String {
 }
 
 impl Cluster {
-    async fn before_upgrade() -> Cluster {
+    pub(super) async fn before_upgrade() -> Cluster {
         static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
         let create = async || {
             let Cluster { bench, fakes, simulation } = Cluster::create(&at(OLD)).await;

@@ -1,7 +1,6 @@
 //! Asks a member's resource type for its plan as the engine would, and describes the result.
 
 use std::collections::BTreeMap;
-use std::sync::mpsc;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::provider::schema::Role;
@@ -16,7 +15,7 @@ use quorate_providers::etcd::{EtcdService, EtcdStaticPod};
 
 use super::input::Input;
 use crate::NOW;
-use crate::decisions::Decisions;
+use crate::decisions::listen;
 
 /// Returns the decision for the subject of a case, and the lines of its plan or refusal.
 pub(super) fn describe(input: &Input<'_>) -> (String, String) {
@@ -35,9 +34,8 @@ pub(super) fn describe(input: &Input<'_>) -> (String, String) {
         in_flight: input.is_interrupted || input.is_restoring,
         ..new_request(&config, &proposed, &cluster)
     };
-    let (sender, decisions) = mpsc::channel();
-    let subscriber = Decisions(move |decision| sender.send(decision).unwrap());
-    let lines = tracing::subscriber::with_default(subscriber, || plan_in_turn(resource, &request));
+    let (_listening, decisions) = listen();
+    let lines = plan_in_turn(resource, &request);
     let lines =
         lines.unwrap_or_else(|refusal| vec![format!("refused: {}", refusal.diagnostic.summary)]);
     let decision = decisions.try_recv().unwrap_or_else(|_| "no row".to_owned());

@@ -5,7 +5,7 @@ use quorate_engine::provider::machines::Protection;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 
-use super::{NodeVersions, addons, wanted_version};
+use super::{NodeVersions, addons};
 use crate::host::{files, unit};
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
@@ -22,6 +22,7 @@ use crate::kubeadm::startup::{self, Stop};
 use crate::kubeadm::turn::NodeTurn;
 use crate::kubeadm::upgrade_checks::trial;
 use crate::kubeadm::{certificates, restart};
+use quorate_engine::provider::Refusal;
 
 /// The configuration from which kubeadm lists the images.
 const IMAGES_CONFIG: &str = "/etc/kubernetes/quorate-images.yaml";
@@ -60,31 +61,39 @@ pub(in crate::kubeadm) struct NodeUpgrade {
 
 impl NodeUpgrade {
     /// Takes a `kubeadm_node` as refreshed and as planned, and its `kubeadm_cluster`.
-    pub fn of(before: &Value, after: &Value, cluster: &Value) -> Option<NodeUpgrade> {
-        let to = wanted_version(after)?;
-        let running = NodeAttrs::of(before).running()?;
-        let declared = Declared::of(after).ok()?;
+    ///
+    /// # Errors
+    /// Says why the settings at the version `to` are not known.
+    pub fn of(
+        versions: NodeVersions,
+        to: String,
+        [before, after]: [&Value; 2],
+        cluster: &Value,
+    ) -> Result<NodeUpgrade, String> {
+        let why = |refusal: Refusal| refusal.diagnostic.detail.trim_end_matches('.').to_owned();
+        let running = NodeAttrs::of(before).running().ok_or("kubeadm has not set it up")?;
+        let declared = Declared::of(after).map_err(why)?;
         let inherited = Inherited {
             version: &to,
             encryption_file: running.encryption_file.as_deref(),
             cgroup_driver: running.cgroup_driver.as_deref(),
         };
-        let settings = declared.settings(&inherited).ok()?;
-        let mut images = Declared::of(cluster).ok()?.settings(&inherited).ok()?;
+        let settings = declared.settings(&inherited).map_err(why)?;
+        let mut images = Declared::of(cluster).map_err(why)?.settings(&inherited).map_err(why)?;
         // Workers get these too, and a flag may be a secret.
         for component in Component::ALL {
             images.cluster.remove(component.section());
         }
         let condition = NodeAttrs::of(before).condition();
-        Some(NodeUpgrade {
-            versions: NodeVersions::of(before)?,
+        Ok(NodeUpgrade {
+            versions,
             to,
-            node: NodeAttrs::read(after).ok()?,
+            node: NodeAttrs::read(after).map_err(why)?,
             running,
             declared,
             settings,
             images,
-            options: Options::read(cluster).ok()?,
+            options: Options::read(cluster).map_err(why)?,
             other_pods: condition.map(|condition| condition.effect.other_pods).unwrap_or_default(),
         })
     }
