@@ -152,7 +152,7 @@ fn sort(machines: &mut [Machine<'_>], planner: &Planner<'_>) -> Result<Rollout, 
     machines.sort_by_cached_key(|machine| {
         let mut names = rollout.stages.iter().map(|stage| &members[stage.owner.object].known.name);
         let position = names.position(|name| *name == machine.name).unwrap_or(usize::MAX);
-        (Stage::of(machine, planner.record), planner.condition(machine), position)
+        (Stage::of(machine, planner.record), planner.precedence(machine), position)
     });
     // The summary shows the rollout, so it gets the final order.
     rollout.stages.sort_by_key(|stage| {

@@ -7,7 +7,7 @@ use quorate_engine::world::{Host, Look, Step};
 use quorate_providers::etcd::wait;
 use quorate_providers::kubeadm::restart;
 use quorate_providers::kubeadm::startup::{self, Stop};
-use quorate_providers::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Rollout};
+use quorate_providers::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Precedence, Rollout};
 
 use super::machines::Machine;
 use super::plan::{Candidate, rollout};
@@ -23,15 +23,6 @@ pub(super) enum Stage {
     /// It may go down at any moment, so no other machine is stopped before it.
     Begun,
     Untouched,
-}
-
-/// The order of the machines that are at the same [`Stage`].
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Condition {
-    /// The workers need an API server, and the other control plane nodes a spare one.
-    BrokenControlPlane,
-    BrokenWorker,
-    Healthy,
 }
 
 impl Stage {
@@ -68,11 +59,11 @@ impl Planner<'_> {
         Some((self.kubernetes.iter().find(|rollout| rollout.cluster.nodes.contains(node))?, node))
     }
 
-    pub fn condition(&self, machine: &Machine<'_>) -> Condition {
-        match self.node(machine).filter(|(rollout, node)| rollout.is_broken(node)) {
-            Some((_, node)) if node.is_control_plane => Condition::BrokenControlPlane,
-            Some(_) => Condition::BrokenWorker,
-            None => Condition::Healthy,
+    /// Returns the place of a machine among those that are at the same [`Stage`].
+    pub fn precedence(&self, machine: &Machine<'_>) -> Precedence {
+        match self.node(machine) {
+            Some((rollout, node)) => rollout.precedence(node, Attempt::First),
+            None => Precedence::Healthy,
         }
     }
 
@@ -84,7 +75,7 @@ impl Planner<'_> {
         let api_server = self.api_servers.iter().find(|other| other.name == host.name);
         // This wait is the longest, so it precedes the quorum checks.
         let mut gates = Vec::from_iter(match (&node, api_server) {
-            (Some(node), _) => node.gate.clone(),
+            (Some(node), _) => node.guards.gate.clone(),
             // A stacked API server is unready while its member restarts.
             (None, Some(own)) => restart::until_another_is_ready(own, &self.api_servers),
             (None, None) => None,
@@ -106,7 +97,7 @@ impl Planner<'_> {
         if !turn.is_done() {
             gates.extend(node.as_ref().map(|_| startup::gate(host, stop_of(self.request))));
             turn.prepare = [gates.clone(), data_checks].concat();
-            turn.drain = node.as_ref().and_then(|node| node.drain.clone());
+            turn.drain = node.as_ref().and_then(|node| node.guards.drain.clone());
             turn.last_steps = self.last_steps(&turn, gates);
         }
         if let Some(member) = machine.member {
@@ -119,8 +110,8 @@ impl Planner<'_> {
             turn.release.push(restart::until_ready(host));
         }
         if let Some(node) = node {
-            turn.is_cordoned = node.uncordon.is_some();
-            turn.release.extend([node.verify].into_iter().chain(node.uncordon));
+            turn.is_cordoned = node.guards.uncordon.is_some();
+            turn.release.extend(node.guards.verify.into_iter().chain(node.guards.uncordon));
             turn.disruption = Some(node.disruption);
         }
         Ok(turn)

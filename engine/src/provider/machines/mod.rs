@@ -141,7 +141,7 @@ pub struct Protection {
 
 impl Protection {
     /// Adds the steps to those of a job, and returns the rollback.
-    pub(crate) fn surround(&self, steps: &mut Vec<Step>) -> Option<Rollback> {
+    pub fn surround(&self, steps: &mut Vec<Step>) -> Option<Rollback> {
         let position = self.position.min(steps.len());
         steps.splice(position..position, self.before.iter().cloned());
         steps.extend(self.checks.iter().cloned());

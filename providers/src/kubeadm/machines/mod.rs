@@ -25,7 +25,7 @@ use super::health::NodeState;
 use super::node::sets_up_node;
 use super::node_config;
 use super::status::Kubernetes;
-use super::turn::{self, NodeHost, Nodes, Rollout, Survey};
+use super::turn::{self, NodeHost, Nodes, Precedence, Rollout, Survey};
 use crate::host::node_programs::effects_of;
 
 /// The rolling procedure within a plan.
@@ -104,18 +104,14 @@ impl Machines for RollingMachines {
     }
 }
 
-/// The order of the turns.
+/// The order of the kinds of turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Rank {
-    /// What an interrupted run wrote may be bad, so it is verified or rolled back first.
-    ResumedService,
-    /// A broken machine has nothing to lose.
-    BrokenService,
     /// The components need a runtime that works.
-    Service,
+    Service(Precedence),
     /// New members and CAs of etcd. The changes of the nodes' own settings refer to them.
     EtcdSettings,
-    /// See [`quorate_engine::provider::Planned::rollout_rank`].
+    /// A [`Precedence`], as [`quorate_engine::provider::Planned::rollout_rank`] has it.
     Settings(u8),
     /// A worker can ask for this repair, and must not hold up a renewal by letting it fail.
     Registration,

@@ -6,7 +6,7 @@
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange, Protection};
+use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange};
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::service::until_runtime_serves;
@@ -16,7 +16,7 @@ use crate::host::node_programs::{self, KUBELET};
 use crate::host::unit;
 use crate::kube::version::minor_of;
 use crate::kubeadm::startup::{self, Stop};
-use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
+use crate::kubeadm::turn::{Attempt, NodeHost, NodeWork, Rollout};
 
 /// What the change of a `host_package` replaces.
 #[derive(Default)]
@@ -106,11 +106,10 @@ impl Planner<'_> {
             return;
         }
         self.request_survey(rollout, node);
+        let attempt = Attempt::resumed_if(package.is_unfinished);
         let rank = match following {
             Some(following) => following.rank,
-            None if package.is_unfinished => Rank::ResumedService,
-            None if rollout.is_broken(node) => Rank::BrokenService,
-            None => Rank::Service,
+            None => Rank::Service(rollout.precedence(node, attempt)),
         };
         self.turns.push((rank, MachineTurn::of(job)));
         // A kubelet of another minor version must not start before the node is drained.
@@ -122,15 +121,15 @@ impl Planner<'_> {
         if replaced.programs.is_empty() {
             return;
         }
-        let attempt = if package.is_unfinished { Attempt::Resumed } else { Attempt::First };
         let mut turn = rollout.turn(node, replaced.action(), attempt);
-        let mut protection = Protection { before: turn.before_stop(), ..Protection::default() };
-        protection.checks = self.restart_programs(&host, &replaced.programs);
-        protection.checks.push(turn.verify);
+        let mut work = NodeWork {
+            change: self.restart_programs(&host, &replaced.programs),
+            ..NodeWork::default()
+        };
         if replaced.programs.iter().any(|program| node_programs::is_runtime(program)) {
-            protection.checks.extend(self.test_pod(rollout, node, attempt));
+            work.prove = self.test_pod(rollout, node, attempt);
         }
-        protection.cleanup.extend(turn.uncordon);
+        let mut protection = turn.guards.around(work);
         protection.advice = Some(help!(
             "No later node has got the package. Repair this one, or pin the previous version, and \
              run `{}` again.",

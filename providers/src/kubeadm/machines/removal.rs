@@ -17,7 +17,7 @@ use crate::kubeadm::cluster::{self, ControlPlaneAttrs, is_managed};
 use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::health::NodeState;
 use crate::kubeadm::status::Kubernetes;
-use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
+use crate::kubeadm::turn::{Attempt, Guards, NodeHost, Rollout};
 use crate::kubeadm::{join, node};
 
 /// Returns the jobs that run `kubeadm init` or `kubeadm join`, each with its host.
@@ -88,9 +88,9 @@ impl<'a> Planner<'a> {
             // A successor joins only after this job, and a lost host cannot be asked.
             let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
             if has_successor || self.removal_of(object, node) == NodeChange::Forget {
-                turn.gate = None;
+                turn.guards.gate = None;
             }
-            before.extend(turn.before_stop());
+            before.extend(turn.guards.around_removal(Vec::new()).before);
             self.describe_removal(object, job, turn.disruption);
         }
         if !before.is_empty() {
@@ -156,30 +156,30 @@ impl<'a> Planner<'a> {
     ) {
         self.request_survey(rollout, node);
         let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
-        let mut protection = Protection::default();
+        let mut finish = Vec::new();
         let is_usable = change != NodeChange::Forget;
         if !is_usable {
-            turn.gate = None;
+            turn.guards.gate = None;
         }
         // That would stop the member too.
         if is_usable && !self.runs_static_pod_member(&node.host) {
-            protection.cleanup.push(stop_pods(&node.host));
+            finish.push(stop_pods(&node.host));
         }
         match object.apply {
             // An earlier run has drained the node, and given its name to the successor.
-            _ if object.addr.deposed.is_some() => turn.drain = None,
+            _ if object.addr.deposed.is_some() => turn.guards.drain = None,
             // The successor's join deletes the Node object, and takes its name.
             Some((successor, _)) if object.is_created_first => {
-                let before = Vec::from_iter(turn.drain.take());
+                let before = Vec::from_iter(turn.guards.drain.take());
                 self.protect_removal(
                     successor,
                     Protection { before, ..Protection::default() },
                     Vec::new(),
                 );
             }
-            _ => protection.cleanup.extend(self.delete_node(rollout, node)),
+            _ => finish.extend(self.delete_node(rollout, node)),
         }
-        protection.before = turn.before_stop();
+        let protection = turn.guards.around_removal(finish);
         if object.addr.deposed.is_none() {
             self.describe_removal(object, job, turn.disruption);
         }
@@ -223,21 +223,26 @@ impl<'a> Planner<'a> {
         let node = &NodeHost { is_control_plane: false, ..node };
         let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
 
-        let mut protection = Protection::default();
+        let mut guards = Guards::default();
+        let mut finish = Vec::new();
         let is_host_reused = current().any(|other| other.host.address() == node.host.address());
         if !is_host_reused && !self.runs_static_pod_member(&node.host) {
-            protection.cleanup.push(stop_pods(&node.host));
+            finish.push(stop_pods(&node.host));
         }
         let is_name_reused = current().any(|other| other.name == node.name);
         // A restore stops Kubernetes, and must not wait for it.
         if !is_name_reused && !self.plan.is_part_of_restore {
             self.request_survey(rollout, node);
             let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
-            protection.before.extend(turn.drain);
-            protection.cleanup.extend(self.delete_node(rollout, node));
+            guards = turn.guards;
+            finish.extend(self.delete_node(rollout, node));
             self.describe_removal(object, job, turn.disruption);
         }
-        self.protect_removal(job, protection, self.removals_of_preparation(&node.host));
+        self.protect_removal(
+            job,
+            guards.around_removal(finish),
+            self.removals_of_preparation(&node.host),
+        );
     }
 
     /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again.

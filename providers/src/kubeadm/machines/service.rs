@@ -24,7 +24,7 @@ use crate::kubeadm::health::Part;
 use crate::kubeadm::node::command;
 use crate::kubeadm::node_config;
 use crate::kubeadm::startup::{self, Stop};
-use crate::kubeadm::turn::{Attempt, NodeHost, Rollout};
+use crate::kubeadm::turn::{Attempt, Guards, NodeHost, NodeWork, Precedence, Rollout};
 use crate::kubelet::dropin;
 
 const RUNTIME_SERVES: &str = "runtime serves";
@@ -46,50 +46,45 @@ impl<'a> Planner<'a> {
         let is_kubelet = program == "kubelet";
         let action = MachineAction::Restart(vec![program.clone()]);
         let mut disruption = Disruption::new(host.to_string(), action.clone());
-        let mut protection = Protection::default();
-        let mut rank = if is_down { Rank::BrokenService } else { Rank::Service };
+        let attempt = Attempt::resumed_if(service.is_unfinished);
+        let mut precedence = Precedence::of(attempt, false, is_down);
+        let mut guards = Guards::default();
+        let mut work = NodeWork::default();
         if let Some((rollout, node)) = node {
             self.request_survey(rollout, node);
-            let attempt = if service.is_unfinished { Attempt::Resumed } else { Attempt::First };
             let turn = rollout.turn(node, action, attempt);
             disruption = turn.disruption;
-            if rollout.is_broken(node) {
-                rank = Rank::BrokenService;
-            }
+            precedence = precedence.min(rollout.precedence(node, attempt));
             // A restore stops Kubernetes, and must not wait for it.
             if !self.plan.is_part_of_restore {
-                protection.checks =
-                    vec![until_runtime_serves(&host, self.cgroup_driver(&host)), turn.verify];
-                protection.checks.extend(self.test_pod(rollout, node, attempt));
-                protection.cleanup.extend(turn.uncordon);
+                guards = turn.guards;
+                work.change = vec![until_runtime_serves(&host, self.cgroup_driver(&host))];
+                work.prove = self.test_pod(rollout, node, attempt);
             }
         }
-        if service.is_unfinished {
-            rank = Rank::ResumedService;
-        }
+        let rank = Rank::Service(precedence);
+
         let files = self.files_of(service, &host);
         let paths: BTreeSet<&str> = files.iter().flat_map(|file| paths_on(file, &host)).collect();
         // The files of a service that was down are no better than the new ones.
         let has_worked = !is_down || service.is_unfinished;
         if has_worked && !paths.is_empty() {
-            protection.rollback = Some(rollback(&host, &paths, &planned.steps, &protection.checks));
+            work.undo = Some(undo(&host, &paths, &planned.steps, &work.change));
         }
-        protection
-            .cleanup
-            .extend(paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(&host, path)));
+        work.finish = discard_backups(&host, &paths);
         disruption.objects.push(service.addr.clone());
         disruption.objects.extend(files.iter().map(|file| file.addr.clone()));
         let mut inputs: Vec<Job> =
             files.iter().flat_map(|file| self.back_up(file, &host)).collect();
         // A kubelet that could not start with its current files could not be rolled back either.
-        if is_kubelet && rank == Rank::Service {
+        if is_kubelet && precedence == Precedence::Healthy {
             let before = vec![startup::gate(&host, Stop::kubelet())];
             match inputs.first() {
                 Some(first) => self
                     .result
                     .protections
                     .push((*first, Protection { before, ..Protection::default() })),
-                None => protection.before = before,
+                None => work.back_up = before,
             }
         }
         for package in self.packages_of(service, &host) {
@@ -97,7 +92,7 @@ impl<'a> Planner<'a> {
             inputs.extend(package.apply.map(|(job, _)| job));
         }
         self.turns.push((rank, MachineTurn { inputs, ..MachineTurn::of(job) }));
-        self.result.protections.push((job, protection));
+        self.result.protections.push((job, guards.around(work)));
         self.result.disruptions.push((job, disruption));
     }
 
@@ -116,19 +111,17 @@ impl<'a> Planner<'a> {
         }
         let paths: BTreeSet<&str> =
             dropin::paths(before).chain(dropin::paths(&planned.after)).collect();
-        let mut protection = Protection {
-            position: planned.steps.iter().take_while(|step| is_gate(step)).count(),
-            cleanup: paths
-                .iter()
-                .flat_map(|path| Backups::OF_SERVICES.discard(&host, path))
-                .collect(),
-            rollback: Some(rollback(&host, &paths, &planned.steps, &[])),
-            ..Protection::default()
+        let mut work = NodeWork {
+            undo: Some(undo(&host, &paths, &planned.steps, &[])),
+            finish: discard_backups(&host, &paths),
+            ..NodeWork::default()
         };
         if replaces_working_files {
-            protection.before =
+            work.back_up =
                 paths.iter().map(|path| Backups::OF_SERVICES.keep(&host, path)).collect();
         }
+        let position = planned.steps.iter().take_while(|step| is_gate(step)).count();
+        let protection = Protection { position, ..Guards::default().around(work) };
         self.result.protections.push((job, protection));
     }
 
@@ -244,7 +237,7 @@ fn is_gate(step: &Step) -> bool {
 }
 
 /// Returns the steps that restore the files, and then repeat the restart and its waits.
-fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step]) -> Vec<Step> {
+fn undo(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step]) -> Vec<Step> {
     let mut steps: Vec<Step> =
         paths.iter().map(|path| Backups::OF_SERVICES.restore(host, path)).collect();
     for step in change.iter().skip_while(|step| is_gate(step)).chain(checks) {
@@ -258,8 +251,11 @@ fn rollback(host: &Host, paths: &BTreeSet<&str>, change: &[Step], checks: &[Step
             _ => {}
         }
     }
-    steps.extend(paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(host, path)));
     steps
+}
+
+fn discard_backups(host: &Host, paths: &BTreeSet<&str>) -> Vec<Step> {
+    paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(host, path)).collect()
 }
 
 /// containerd stays active if its CRI plugin rejects a setting, and the kubelet takes half a minute

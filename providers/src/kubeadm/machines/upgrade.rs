@@ -23,7 +23,7 @@ use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::node_config::upgrade::{
     KubeadmUpgrade, NodeUpgrade, NodeVersions, is_behind, wanted_version,
 };
-use crate::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Rollout};
+use crate::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Precedence, Rollout};
 
 /// A running node that the plan covers.
 struct Node<'a> {
@@ -46,12 +46,11 @@ impl Node<'_> {
         is_behind(self.upgrade.versions.addons.as_deref(), &self.upgrade.to)
     }
 
-    /// Returns its place in the order. What an interrupted run has begun is proven before another
-    /// node gets it, and a broken node has nothing to lose.
-    fn rank(&self, rollout: &Rollout) -> [bool; 3] {
+    /// Returns its place in the order. The kubelets of the workers come last.
+    fn rank(&self, rollout: &Rollout) -> (bool, Precedence) {
         let versions = &self.upgrade.versions;
-        let is_resumed = versions.is_unfinished || versions.is_kubelet_unfinished;
-        [!self.machine.is_control_plane, !is_resumed, !rollout.is_broken(self.machine)]
+        let attempt = Attempt::resumed_if(versions.is_unfinished || versions.is_kubelet_unfinished);
+        (!self.machine.is_control_plane, rollout.precedence(self.machine, attempt))
     }
 
     fn turn(&self, rollout: &Rollout, programs: &[&str], from: &str, is_resumed: bool) -> NodeTurn {
@@ -60,8 +59,7 @@ impl Node<'_> {
             from: from.to_owned(),
             to: self.upgrade.to.clone(),
         };
-        let attempt = if is_resumed { Attempt::Resumed } else { Attempt::First };
-        let mut turn = rollout.turn(self.machine, action, attempt);
+        let mut turn = rollout.turn(self.machine, action, Attempt::resumed_if(is_resumed));
         turn.disruption.objects.push(self.addr.clone());
         turn
     }
@@ -204,7 +202,7 @@ impl<'a> Planner<'a> {
             let Some(from) = &versions.components else { continue };
             let programs = Component::ALL.map(Component::name);
             let turn = node.turn(rollout, &programs, from, versions.is_unfinished);
-            steps.extend(node.upgrade.components(from, command, &turn));
+            steps.extend(node.upgrade.components(from, command, turn.guards));
             command = KubeadmUpgrade::Node;
             self.result.disruptions.push((job, turn.disruption));
             self.result.warnings.extend(node.upgrade.warnings());
@@ -223,7 +221,7 @@ impl<'a> Planner<'a> {
         }
         let turn = node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished);
         let protection =
-            Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, &turn) };
+            Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, turn.disruption));
     }

@@ -20,6 +20,7 @@ use crate::kube::fields;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+use crate::kubeadm::turn::{Attempt, Precedence};
 use crate::kubeadm::upgrade_checks;
 
 /// The inputs of a plan, parsed.
@@ -168,9 +169,9 @@ impl Case<'_> {
         if work.keys.is_some() {
             planned.unseals = encryption::sealed_keys(self.request.config);
         }
-        planned.rollback = Some(rollback);
+        planned.rollback = rollback;
         planned.notes = notes;
-        planned.rollout_rank = Some(self.rank());
+        planned.rollout_rank = Some(self.precedence() as u8);
         Ok(())
     }
 
@@ -311,21 +312,11 @@ impl Case<'_> {
         self.node.other_api_servers.keys().all(is_missing)
     }
 
-    /// Returns the node's place among the nodes that change.
-    fn rank(&self) -> u8 {
-        let is_unfinished =
-            !self.condition.unfinished.is_empty() || self.condition.upgrade.is_unfinished;
-        // A node that is down takes nothing away, and the others may have to wait until it serves.
-        // What an interrupted run has written may be bad, so it is verified or rolled back before
-        // a node that serves gets it too.
-        match (self.condition.is_unready, is_unfinished) {
-            (true, true) => 0,
-            (true, false) => 1,
-            (false, true) => 2,
-            // A healthy node may have the only scheduler or controller manager that works.
-            (false, false) if self.condition.failing().iter().any(|part| !part.is_shared()) => 3,
-            (false, false) => 4,
-        }
+    fn precedence(&self) -> Precedence {
+        let condition = &self.condition;
+        let is_resumed = !condition.unfinished.is_empty() || condition.upgrade.is_unfinished;
+        let is_broken = condition.failing().iter().any(|part| !part.is_shared());
+        Precedence::of(Attempt::resumed_if(is_resumed), condition.is_unready, is_broken)
     }
 
     fn is_control_plane(&self) -> bool {

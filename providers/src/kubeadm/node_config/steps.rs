@@ -36,6 +36,7 @@ use crate::kubeadm::manifest_edit::ManifestEdit;
 use crate::kubeadm::node::{self, KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::restart;
 use crate::kubeadm::startup::{self, Change, Stop};
+use crate::kubeadm::turn::{Guards, NodeWork};
 
 const SERVING_PAIR: [&str; 2] =
     ["/etc/kubernetes/pki/apiserver.crt", "/etc/kubernetes/pki/apiserver.key"];
@@ -129,22 +130,39 @@ pub(super) struct Procedure<'a> {
 impl Procedure<'_> {
     /// Returns the steps and their rollback.
     ///
-    /// Another API server must be ready before this one restarts, or Kubernetes would be down. The
-    /// backups are deleted last, because they tell the next plan that the change is unfinished.
-    ///
     /// # Errors
     /// Fails if the node's Kubernetes version is not supported.
-    pub fn steps(&self) -> Result<(Vec<Step>, Rollback), Refusal> {
+    pub fn steps(&self) -> Result<(Vec<Step>, Option<Rollback>), Refusal> {
         let host = self.host();
-        let mut steps = Vec::new();
-        if self.work.abandons_upgrade {
-            steps.extend(progress::abandon(host));
-        }
+        // The components and the kubelet are each verified within the change, so that the second
+        // gets no setting that has broken the first.
+        let mut guards = Guards::default();
         if self.work.restarted.contains(&Component::ApiServer) {
             let others: Vec<&String> = self.node.other_api_servers.values().collect();
-            steps.extend(restart::until_another_address_is_ready(host, &others));
+            guards.gate = restart::until_another_address_is_ready(host, &others);
         }
-        steps.extend(self.start_gate());
+        let mut work = NodeWork {
+            back_up: self.back_up(),
+            change: self.change()?,
+            undo: Some(self.rollback()?),
+            finish: backup::remove(host, CHANGE_DIR).into(),
+            ..NodeWork::default()
+        };
+        if self.work.abandons_upgrade {
+            work.prepare = progress::abandon(host);
+        }
+        let mut steps = Vec::new();
+        let rollback = guards.around(work).surround(&mut steps);
+        // This comes last, because the backups of the change have the manifests of the new version.
+        if self.work.abandons_upgrade {
+            steps.extend(UpgradeStage::Components.end(host));
+        }
+        Ok((steps, rollback))
+    }
+
+    fn back_up(&self) -> Vec<Step> {
+        let host = self.host();
+        let mut steps = Vec::from_iter(self.start_gate());
         // The backups include private keys.
         steps.push(files::private_dir(host, CHANGE_DIR));
         // The files of the programs come first, because a refresh looks for their backups.
@@ -154,8 +172,12 @@ impl Procedure<'_> {
         if self.work.installs.is_some() {
             steps.extend(installation::back_up(host));
         }
-        let first_change = steps.len();
-        steps.extend(binaries::activate(host, self.work.installs.as_deref()));
+        steps
+    }
+
+    fn change(&self) -> Result<Vec<Step>, Refusal> {
+        let host = self.host();
+        let mut steps = binaries::activate(host, self.work.installs.as_deref());
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
             let download = ["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
@@ -168,14 +190,7 @@ impl Procedure<'_> {
             steps.extend(self.until_api_server_has_survived());
             steps.extend(self.gate_after_kubelet());
         }
-        let covers = first_change..steps.len();
-        let rollback = Rollback { covers, steps: self.rollback()? };
-        steps.extend(backup::remove(host, CHANGE_DIR));
-        // This comes last, because those backups have the manifests of the new version.
-        if self.work.abandons_upgrade {
-            steps.extend(UpgradeStage::Components.end(host));
-        }
-        Ok((steps, rollback))
+        Ok(steps)
     }
 
     /// Returns the step that checks the programs that restart, with the files that they will have.
@@ -317,7 +332,6 @@ impl Procedure<'_> {
             steps.push(write_config);
             steps.extend(self.upload(self.recorded)?);
         }
-        steps.extend(backup::remove(host, CHANGE_DIR));
         Ok(steps)
     }
 

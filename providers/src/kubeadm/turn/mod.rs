@@ -1,14 +1,11 @@
-//! The rolling procedure for a node. A reboot, a restart, an upgrade, a removal, and a change of
-//! the runtime or the kubelet all take their steps from [`Rollout::turn`]:
-//!
-//! 1. If its API server stops, wait until another one is ready.
-//! 2. If its pods stop, drain it, and repeat the first step.
-//! 3. Make the change.
-//! 4. Wait until Kubernetes works on the node.
-//! 5. Uncordon it, if Quorate has cordoned it.
+//! The turn of a node in a rolling change. A reboot, a restart, an upgrade, a removal, and a change
+//! of the runtime or the kubelet all take their [`Guards`] from [`Rollout::turn`], and their place
+//! from [`Precedence`].
 //!
 //! A member on the same machine adds its own gate and health check.
 
+mod guards;
+mod order;
 mod survey;
 
 use std::collections::BTreeSet;
@@ -26,6 +23,9 @@ use super::{drain, restart};
 use crate::kube::taint::CONTROL_PLANE_TAINT;
 use crate::kube::version::minor_of;
 
+pub use self::guards::Guards;
+pub(super) use self::guards::NodeWork;
+pub use self::order::Precedence;
 pub use self::survey::{NodeHost, Nodes, Survey};
 
 /// A run through the nodes of one cluster.
@@ -52,34 +52,20 @@ pub enum Attempt {
     Resumed,
 }
 
-/// The steps around the change of one node.
-#[derive(Debug)]
-pub struct NodeTurn {
-    /// The wait for another API server.
-    pub gate: Option<Step>,
-    /// The drain.
-    pub drain: Option<Step>,
-    /// The wait until the node works.
-    pub verify: Step,
-    /// The end of a drain.
-    pub uncordon: Option<Step>,
-    /// What the turn means for the operator.
-    pub disruption: Disruption,
+impl Attempt {
+    /// Returns the attempt at a change that an earlier run may have left unfinished.
+    pub fn resumed_if(is_unfinished: bool) -> Attempt {
+        if is_unfinished { Attempt::Resumed } else { Attempt::First }
+    }
 }
 
-impl NodeTurn {
-    /// Returns the steps after which the node may stop.
-    ///
-    /// The first gate keeps a node from being drained in vain. The second one is needed because a
-    /// drain takes minutes, in which the spare API server can fail.
-    pub fn before_stop(&self) -> Vec<Step> {
-        let mut steps = Vec::from_iter(self.gate.clone());
-        if let Some(drain) = &self.drain {
-            steps.push(drain.clone());
-            steps.extend(self.gate.clone());
-        }
-        steps
-    }
+/// What the change of one node needs, and what it means.
+#[derive(Debug)]
+pub struct NodeTurn {
+    /// The steps around the change.
+    pub guards: Guards,
+    /// What the turn means for the operator.
+    pub disruption: Disruption,
 }
 
 impl Rollout {
@@ -120,23 +106,19 @@ impl Rollout {
         }
         let name = self.survey.registered_name(node);
         let is_drained = matches!(disruption.drain, Drain::Planned { .. });
-        let mut turn = NodeTurn {
-            gate,
-            drain: None,
-            verify: gate::until_works(&node.host, &self.excused(node, &disruption.action, attempt)),
-            uncordon: None,
-            disruption,
-        };
+        let excused = self.excused(node, &disruption.action, attempt);
+        let verify = Some(gate::until_works(&node.host, &excused));
+        let mut guards = Guards { gate, verify, ..Guards::default() };
         if is_drained {
-            turn.drain = self.via().map(|via| drain::step(via, name));
+            guards.drain = self.via().map(|via| drain::step(via, name));
         }
         // Without an API server, the survey could not see the cordon.
         let may_have_been_drained =
             attempt == Attempt::Resumed && stops_pods && !self.has_api_server();
         if is_drained || may_have_been_drained || self.is_left_cordoned(node) {
-            turn.uncordon = self.via().map(|via| drain::uncordon(via, name));
+            guards.uncordon = self.via().map(|via| drain::uncordon(via, name));
         }
-        turn
+        NodeTurn { guards, disruption }
     }
 
     /// Describes the restart of `programs` by `steps` that already have their gates.
@@ -157,9 +139,16 @@ impl Rollout {
         disruption
     }
 
-    /// Returns true if a node does not work or takes no pods. It goes first: its change takes
-    /// nothing away, and the others may need it.
-    pub fn is_broken(&self, node: &NodeHost) -> bool {
+    /// Returns the place of a node among those that get the same change.
+    pub fn precedence(&self, node: &NodeHost, attempt: Attempt) -> Precedence {
+        let is_broken = self.is_broken(node);
+        let is_api_server_down =
+            node.is_control_plane && self.survey.api_server(node) == ApiServer::Down;
+        Precedence::of(attempt, is_broken && is_api_server_down, is_broken)
+    }
+
+    /// Returns true if a node does not work or takes no pods.
+    fn is_broken(&self, node: &NodeHost) -> bool {
         self.has_own_failure(node) || self.is_left_cordoned(node)
     }
 

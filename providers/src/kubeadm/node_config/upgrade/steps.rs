@@ -19,7 +19,7 @@ use crate::kubeadm::node_config::reading::ANY_ADDRESS;
 use crate::kubeadm::node_config::waits::{self, OnCrash};
 use crate::kubeadm::node_config::{NodeAttrs, Running, other_pods};
 use crate::kubeadm::startup::{self, Stop};
-use crate::kubeadm::turn::NodeTurn;
+use crate::kubeadm::turn::{Guards, NodeWork};
 use crate::kubeadm::upgrade_checks::trial;
 use crate::kubeadm::{certificates, restart};
 use quorate_engine::provider::Refusal;
@@ -128,18 +128,16 @@ impl NodeUpgrade {
     ///
     /// kubeadm puts the old manifests back if a pod does not start. Quorate adds no rollback: the
     /// ConfigMaps and the add-ons may have changed, and going back is the operator's decision.
-    pub fn components(&self, from: &str, command: KubeadmUpgrade, turn: &NodeTurn) -> Vec<Step> {
+    pub fn components(&self, from: &str, command: KubeadmUpgrade, guards: Guards) -> Vec<Step> {
         let host = self.host();
-        let mut steps = Vec::new();
+        let mut work = NodeWork::default();
         if self.versions.is_unfinished {
-            steps.extend(UpgradeStage::Components.resume(host));
-            steps.push(restart::until_ready(host));
-            steps.push(self.until_endpoint_answers());
-            steps.extend(turn.gate.clone());
+            work.prepare = UpgradeStage::Components.resume(host);
+            work.prepare.push(restart::until_ready(host));
+            work.prepare.push(self.until_endpoint_answers());
         } else {
-            steps.extend(turn.gate.clone());
-            steps.push(startup::gate(host, Stop::components()));
-            steps.extend(UpgradeStage::Components.begin(host, from));
+            work.back_up.push(startup::gate(host, Stop::components()));
+            work.back_up.extend(UpgradeStage::Components.begin(host, from));
         }
         let upgrade = match command {
             KubeadmUpgrade::Apply => {
@@ -148,17 +146,23 @@ impl NodeUpgrade {
             }
             KubeadmUpgrade::Node => self.kubeadm_upgrade(&["node", RENEW], &[]),
         };
-        steps.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
+        work.change.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
         // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
         for component in Component::ALL {
             if let Some(listener) = self.running.listeners.get(component.name()) {
-                steps.push(waits::until_started(&self.node, component, listener, OnCrash::Fail));
+                work.change.push(waits::until_started(
+                    &self.node,
+                    component,
+                    listener,
+                    OnCrash::Fail,
+                ));
             }
         }
-        steps.push(turn.verify.clone());
         // Until here, the old kubeadm can take the node back.
-        steps.extend(binaries::activate_tools(host, &self.to));
-        steps.extend(UpgradeStage::Components.end(host));
+        work.finish = binaries::activate_tools(host, &self.to);
+        work.finish.extend(UpgradeStage::Components.end(host));
+        let mut steps = Vec::new();
+        guards.around(work).surround(&mut steps);
         steps
     }
 
@@ -175,42 +179,39 @@ impl NodeUpgrade {
 
     /// Upgrades the kubelet. The binary that systemd starts changes only after the drain, so that a
     /// power cut never gives the old kubelet's pods to the new one.
-    pub fn kubelet(&self, from: &str, turn: &NodeTurn) -> Protection {
+    pub fn kubelet(&self, from: &str, guards: Guards) -> Protection {
         let host = self.host();
-        let mut before = Vec::new();
+        let mut prepare = Vec::new();
         if self.versions.is_kubelet_unfinished {
-            before.extend(UpgradeStage::Kubelet.resume(host));
-            before.push(self.until_endpoint_answers());
+            prepare.extend(UpgradeStage::Kubelet.resume(host));
+            prepare.push(self.until_endpoint_answers());
         } else {
-            before.push(startup::gate(host, Stop::kubelet()));
-            before.extend(UpgradeStage::Kubelet.begin(host, from));
+            prepare.push(startup::gate(host, Stop::kubelet()));
+            prepare.extend(UpgradeStage::Kubelet.begin(host, from));
         }
-        before.extend(binaries::activate_tools(host, &self.to));
+        prepare.extend(binaries::activate_tools(host, &self.to));
         // A control plane node needs it if somebody else has upgraded its components, or if the
         // last old node was replaced, so that no kubeadm has upgraded CoreDNS.
-        before.push(match self.node.address {
+        prepare.push(match self.node.address {
             Some(_) => self.kubeadm_upgrade(&["node", WITHOUT_COMPONENTS], &[]),
             None => self.kubeadm_upgrade(&["node"], &[]),
         });
-        before.extend(turn.before_stop());
-
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
-        restart.push(turn.verify.clone());
-        let mut cleanup = Vec::from_iter(turn.uncordon.clone());
-        cleanup.extend(UpgradeStage::Kubelet.end(host));
-
-        let mut checks = binaries::activate_kubelet(host, from, &self.to);
-        checks.extend(restart.clone());
+        let mut change = binaries::activate_kubelet(host, from, &self.to);
+        change.extend(restart.clone());
         // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
         let replaced = binaries::kubelet_files();
-        let mut rollback: Vec<Step> =
+        let mut undo: Vec<Step> =
             replaced.iter().flat_map(|path| UpgradeStage::Kubelet.put_back(host, path)).collect();
-        rollback.push(Step::on(host, Op::DaemonReload));
-        rollback.extend(restart);
-        rollback.extend(cleanup.clone());
-        cleanup.push(waits::read_again(&self.node));
-        Protection { before, checks, cleanup, rollback: Some(rollback), ..Protection::default() }
+        undo.push(Step::on(host, Op::DaemonReload));
+        undo.extend(restart);
+
+        let finish = UpgradeStage::Kubelet.end(host);
+        let work = NodeWork { prepare, change, undo: Some(undo), finish, ..NodeWork::default() };
+        let mut protection = guards.around(work);
+        protection.cleanup.push(waits::read_again(&self.node));
+        protection
     }
 
     /// kubeadm reads its settings through the endpoint, and the node may only just have booted.

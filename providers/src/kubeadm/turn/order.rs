@@ -1,0 +1,32 @@
+//! The one order in which nodes get a change.
+
+use super::Attempt;
+
+/// The place of a node among those that get the same change, earliest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Precedence {
+    /// The interrupted change itself may have stopped its API server.
+    DownAndResumed,
+    /// An API server that is down takes nothing away, and the gates of the others may wait for it.
+    Down,
+    /// What an interrupted run has written may be bad, so it is verified or rolled back before a
+    /// node that serves gets it too.
+    Resumed,
+    /// It has nothing to lose, and a healthy node may have the only scheduler that works.
+    Broken,
+    /// Nothing is known to be wrong with it.
+    Healthy,
+}
+
+impl Precedence {
+    /// `is_broken` is true if any of the node's own parts does not work.
+    pub fn of(attempt: Attempt, is_api_server_down: bool, is_broken: bool) -> Precedence {
+        match (attempt, is_api_server_down) {
+            (Attempt::Resumed, true) => Precedence::DownAndResumed,
+            (Attempt::First, true) => Precedence::Down,
+            (Attempt::Resumed, false) => Precedence::Resumed,
+            (Attempt::First, false) if is_broken => Precedence::Broken,
+            (Attempt::First, false) => Precedence::Healthy,
+        }
+    }
+}
