@@ -78,9 +78,9 @@ impl Machine for LocalShell {
 }
 
 /// The maximum size of stdout, which is ample even with the contents of changed files.
-const MAX_STDOUT: usize = 64 << 20;
+pub(crate) const MAX_STDOUT: usize = 64 << 20;
 /// The maximum size of stderr that is kept for error messages.
-const MAX_STDERR: usize = 64 << 10;
+pub(crate) const MAX_STDERR: usize = 64 << 10;
 /// The size of one read from a local file. Each read is a task on another thread.
 const UPLOAD_CHUNK: usize = 256 << 10;
 
@@ -124,12 +124,15 @@ pub async fn communicate(
     answer.broken = match result {
         Ok(Ok(_)) => None,
         Ok(Err(OutputTooLarge)) => Some(format!("the output exceeded {} MB", MAX_STDOUT >> 20)),
-        Err(_) => Some(format!(
-            "the script timed out after {} seconds (see QUORATE_TIMEOUT_SCALE)",
-            request.limit.as_secs()
-        )),
+        Err(_) => Some(timed_out(request)),
     };
     answer
+}
+
+/// Returns the [`Answer::broken`] of a script that has used up its time.
+pub(crate) fn timed_out(request: &Request) -> String {
+    let seconds = request.limit.as_secs();
+    format!("the script timed out after {seconds} seconds (see QUORATE_TIMEOUT_SCALE)")
 }
 
 /// Writes the input, streaming local files into it at their offsets.

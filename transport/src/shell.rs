@@ -16,6 +16,11 @@ const MAX_INSPECTION_ROUNDS: usize = 8;
 pub trait Shell: Send + Sync {
     /// Runs one script. Fails only if the script definitely did not start.
     async fn run(&self, request: Request) -> Result<Answer, WorldError>;
+
+    /// Like [`Shell::run`], for a script that has no input and changes nothing, and so may be repeated.
+    async fn read(&self, request: Request) -> Result<Answer, WorldError> {
+        self.run(request).await
+    }
 }
 
 impl Scripts {
@@ -27,7 +32,7 @@ impl Scripts {
         let mut answers = if queries.iter().all(is_about_start) {
             vec![Ok(Reply::Absent); queries.len()]
         } else {
-            let answer = shell.run(ask::request(self, queries)).await?;
+            let answer = shell.read(ask::request(self, queries)).await?;
             ask::parse(self, queries, &answer)?
         };
         let obstacles = self.inspect(shell, |host| start_obstacles(host, queries)).await?;
@@ -49,7 +54,7 @@ impl Scripts {
         for _ in 0..MAX_INSPECTION_ROUNDS {
             let verdict = judge(&host);
             let Some(request) = host.next_request() else { return Ok(verdict) };
-            let answer = shell.run(request).await?;
+            let answer = shell.read(request).await?;
             host.record(&ask::complete_output(&self.name, &answer)?);
         }
         Ok(judge(&host))

@@ -35,11 +35,21 @@ pub const PATHS: &str = include_str!("paths.sh");
 /// The shell command that reads a script's length and then the script from stdin, and runs it.
 const BOOT: &str = r#"read -r n && s=$(head -c "$n") && eval "$s""#;
 
+/// What follows the output of each script in a shell of [`reader_arguments`].
+pub(crate) const READER_IS_IDLE: &str = "\n@quorate idle\n";
+
 /// Returns the arguments that make `sh` read a script from stdin.
 ///
 /// With `sudo`, the script runs through sudo unless the user is already root.
 pub fn arguments(sudo: bool) -> [String; 2] {
     shell_arguments(BOOT, sudo)
+}
+
+/// Like [`arguments`], for a shell that runs one script after another, each without input. After
+/// each, it prints [`READER_IS_IDLE`].
+pub(crate) fn reader_arguments(sudo: bool) -> [String; 2] {
+    let run = r#"(eval "$s") </dev/null; echo; echo @quorate idle"#;
+    shell_arguments(&format!(r#"while read -r n && s=$(head -c "$n"); do {run}; done"#), sudo)
 }
 
 /// Returns the arguments that make `sh` run `script` and leave stdin to it. The script appears in
@@ -93,6 +103,11 @@ pub struct Answer {
 }
 
 impl Answer {
+    /// Returns true if a read-only script has run to its end.
+    pub(crate) fn is_complete(&self) -> bool {
+        body(self, "ask").is_some_and(|(_, is_complete)| is_complete)
+    }
+
     /// Returns what the host printed on both streams before, or instead of, running the script.
     pub(super) fn startup_output(&self) -> String {
         let output = String::from_utf8_lossy(&self.output);

@@ -2,6 +2,7 @@
 
 mod connect_error;
 mod master;
+mod readers;
 mod relay;
 
 use std::collections::HashMap;
@@ -19,12 +20,13 @@ use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
 use self::master::{Master, socket_dir};
+use self::readers::Readers;
 use super::connection::Connection;
 use super::error::{self, chain};
 use super::host_lock::Answer::{Locked, LockedBy, Unlocked};
 use super::local::communicate;
 use super::machine::{Answers, LockHolder, Machine, Stream};
-use super::script::{Answer, Request, Scripts, arguments, inline_arguments};
+use super::script::{Answer, Request, Scripts, arguments, inline_arguments, reader_arguments};
 use super::shell::Shell;
 use super::{host_lock, sh};
 
@@ -45,6 +47,7 @@ pub struct SshShell {
     connection: Connection,
     scripts: Scripts,
     command: String,
+    reader_command: String,
     /// The directory for sockets. Removing it prevents new connections.
     sockets: TempDir,
     link: Mutex<LinkState>,
@@ -70,8 +73,9 @@ struct LinkState {
     attempt: JoinSet<Result<Master, WorldError>>,
 }
 
-/// An SSH connection and its forwarded ports.
+/// An SSH connection, its readers and its forwarded ports.
 struct Link {
+    readers: Readers,
     master: Master,
     needs_relay: OnceCell<bool>,
     forwards: Mutex<HashMap<(String, u16), std::path::PathBuf>>,
@@ -82,6 +86,7 @@ impl SshShell {
     pub fn new(connection: Connection, scripts: Scripts) -> Result<SshShell, WorldError> {
         Ok(SshShell {
             command: format!("sh {}", sh::join(arguments(connection.sudo))),
+            reader_command: format!("sh {}", sh::join(reader_arguments(connection.sudo))),
             sockets: socket_dir(&connection)?,
             connection,
             scripts,
@@ -107,7 +112,12 @@ impl SshShell {
         }
         let master = self.connect(&mut state).await;
         let link = master.map(|master| {
-            Arc::new(Link { master, needs_relay: OnceCell::new(), forwards: Mutex::default() })
+            Arc::new(Link {
+                readers: Readers::default(),
+                master,
+                needs_relay: OnceCell::new(),
+                forwards: Mutex::default(),
+            })
         });
         state.is_silent = link.is_err() && (state.is_silent || asked.elapsed() > 2 * RETRY_TIMEOUT);
         state.refused = link.clone().err().map(|error| (Instant::now(), error));
@@ -148,7 +158,7 @@ impl SshShell {
         let command = self.command.clone();
         let asked = request.clone();
         let task = tokio::spawn(async move {
-            let Ok(mut shell) = spawn(&link.master.session, &command).await else { return };
+            let Ok(mut shell) = spawn(&link, &command).await else { return };
             let stdin = shell.stdin().take();
             let stdout = shell.stdout().take();
             host_lock::keep(&asked, stdin, stdout, result_tx, ended).await;
@@ -190,7 +200,8 @@ impl SshShell {
 type Child = openssh::Child<Arc<Session>>;
 
 /// Starts a command. If the host allows no more sessions, waits for one to end, and then briefly.
-async fn spawn(session: &Arc<Session>, command: &str) -> Result<Child, openssh::Error> {
+async fn spawn(link: &Link, command: &str) -> Result<Child, openssh::Error> {
+    let session = &link.master.session;
     let mut pauses = PAUSES.iter();
     let deadline = Instant::now() + scaled(SESSION_TIMEOUT);
     loop {
@@ -198,6 +209,9 @@ async fn spawn(session: &Arc<Session>, command: &str) -> Result<Child, openssh::
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let outcome = shell.spawn().await;
         drop(shell);
+        if outcome.as_ref().is_err_and(is_full) {
+            link.readers.close().await;
+        }
         // The master and the lock have the first two references.
         let is_busy = Arc::strong_count(session) > 2 && Instant::now() < deadline;
         match (outcome, if is_busy { PAUSES.get(1) } else { pauses.next() }) {
@@ -234,11 +248,11 @@ impl SshShell {
     /// Starts a command, after reconnecting if necessary.
     async fn start(&self, command: &str) -> Result<(Arc<Link>, Child), WorldError> {
         let mut link = self.link(None).await?;
-        let mut started = spawn(&link.master.session, command).await;
+        let mut started = spawn(&link, command).await;
         // The host rebooted, or this machine was suspended.
         if matches!(started, Err(openssh::Error::Disconnected)) {
             link = self.link(Some(&link)).await?;
-            started = spawn(&link.master.session, command).await;
+            started = spawn(&link, command).await;
         }
         if started.as_ref().is_err_and(is_full) {
             // Free the lock's session, or a host that allows too few could never be repaired.
@@ -246,7 +260,7 @@ impl SshShell {
                 let host = &self.connection.name;
                 tracing::warn!(%host, "released the host lock: sshd allows too few sessions");
             }
-            started = spawn(&link.master.session, command).await;
+            started = spawn(&link, command).await;
         }
         let child = started.map_err(|error| {
             if let Some(line) =
@@ -268,6 +282,27 @@ impl Shell for SshShell {
         // Reacquire a lost lock before sending the script, so that nothing changes unlocked.
         self.keep_lock().await?;
         Ok(run_script(&link.master.session, child, &request).await)
+    }
+
+    async fn read(&self, request: Request) -> Result<Answer, WorldError> {
+        let link = self.link(None).await?;
+        if link.readers.are_open() {
+            let (link, reader) = match link.readers.take() {
+                Some(reader) => (link, reader),
+                None => self.start(&self.reader_command).await?,
+            };
+            self.keep_lock().await?;
+            if let Some(answer) = link.readers.run(reader, &request).await {
+                return Ok(answer);
+            }
+        }
+        let (link, child) = self.start(&self.command).await?;
+        self.keep_lock().await?;
+        let answer = run_script(&link.master.session, child, &request).await;
+        if answer.is_complete() {
+            link.readers.open();
+        }
+        Ok(answer)
     }
 }
 
@@ -301,7 +336,10 @@ impl Machine for SshShell {
 
     async fn command(&self, script: &str) -> Result<std::process::Command, WorldError> {
         let arguments = sh::join(inline_arguments(script, self.connection.sudo));
-        Ok(self.link(None).await?.master.command(&format!("sh {arguments}")))
+        let link = self.link(None).await?;
+        // That `ssh` does not wait for a free session.
+        link.readers.end_idle().await;
+        Ok(link.master.command(&format!("sh {arguments}")))
     }
 
     async fn lock(&self, holder: &LockHolder) -> Result<(), WorldError> {
