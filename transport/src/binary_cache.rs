@@ -1,14 +1,11 @@
-//! Caches the versions and digests of binaries between runs.
+//! Caches the versions of binaries between runs.
 //!
-//! Running `kubelet --version` or hashing etcd takes longer than the rest of a plan. Neither is
-//! repeated while the binary's *identity* is unchanged: its size, device, inode, mtime and ctime.
-//! Each host has its own entries, because a compromised host can report any identity.
+//! Running `kubelet --version` takes long. It is not repeated while the binary's *identity* is
+//! unchanged: its size, device, inode, mtime and ctime. Each host has its own entries, because a
+//! compromised host can report any identity.
 //!
-//! This applies only to executables that only root can change, because a write through a memory
-//! mapping can keep the ctime. An upload is always hashed on both sides. The cost is that a plan
-//! misses disk corruption of a cached binary, and that a fresh checkout hashes everything once.
-//!
-//! The cache is in `.quorate`, because a plan writes neither to the hosts nor to the state.
+//! The cache is in `.quorate`, because a plan does not write to the state. The digests of
+//! binaries are cached on their hosts, by `script/digests.sh`.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -17,10 +14,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::sh;
 
-/// The identity of each binary with its version or digest, by host and then by name or path.
+/// The identity of each binary with its version, by host and then by name or path.
 type Known = BTreeMap<String, BTreeMap<String, (String, String)>>;
 
-/// The versions and digests of binaries.
+/// The versions of binaries.
 #[derive(Debug, Default)]
 pub struct BinaryCache {
     known: Mutex<Known>,

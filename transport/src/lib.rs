@@ -89,7 +89,7 @@ pub struct Hosts {
 
 impl Hosts {
     /// Returns an empty set of connections. `api` handles calls to replicated services. The file
-    /// `cache` keeps the versions and digests of binaries on hosts between runs.
+    /// `cache` keeps the versions of binaries on hosts between runs.
     pub fn new(cache: &Path, api: Arc<dyn ServiceApi>) -> Hosts {
         let binaries = Arc::new(BinaryCache::load(cache));
         Hosts { binaries, api: Some(api), ..Hosts::default() }
@@ -247,7 +247,7 @@ impl Look for Hosts {
 impl Act for Hosts {
     async fn lock(&self, hosts: &[Host], holder: &Holder) -> Result<(), WorldError> {
         // The changes begin now, and may end with a kill. The run that resumes them should not
-        // have to hash every binary again.
+        // have to run every binary again.
         self.binaries.save();
         let Holder { id, who, operation, since, .. } = holder;
         let description = format!("{who} has been running \"quorate {operation}\" since {since}");

@@ -824,7 +824,8 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
         return;
     }
     let root = tempfile::tempdir().unwrap();
-    let cache = root.path().join("cache.json");
+    std::fs::create_dir(root.path().join("run")).unwrap();
+    let cache = root.path().join("run/quorate.digests");
     let host = host(Transport::Local, root.path());
     let [old, new] = [1, 2].map(|byte| vec![byte; 2 << 20]);
     let files = [("a binary", 0o755), ("shared", 0o775), ("secret", 0o600), ("recent", 0o755)];
@@ -837,7 +838,7 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).unwrap();
     }
     let digests = async || {
-        let hosts = Hosts { binaries: Arc::new(super::BinaryCache::load(&cache)), ..hosts() };
+        let hosts = hosts();
         let query =
             |(name, _)| Query::File { path: format!("/{name}"), content: WantContent::Never };
         let replies = hosts.ask(&host, files.map(query).into()).await.unwrap();
@@ -847,15 +848,31 @@ async fn digest_is_cached_only_for_an_unchanged_binary_that_only_root_can_change
     };
     let hashed = &*sha256_hex(&old);
     assert_eq!(digests().await, [hashed; 4]);
-    let marked = std::fs::read_to_string(&cache).unwrap().replace(hashed, "cached");
-    std::fs::write(&cache, marked).unwrap();
-    assert_eq!(digests().await, ["cached", hashed, hashed, hashed]);
+    let cached = &*"c".repeat(64);
+    let mark = |digest: &str| {
+        let marked = std::fs::read_to_string(&cache).unwrap().replace(digest, cached);
+        std::fs::write(&cache, marked).unwrap();
+    };
+    mark(hashed);
+    assert_eq!(digests().await, [cached, hashed, hashed, hashed]);
 
     let binary = root.path().join("a binary");
     let modified = binary.metadata().unwrap().modified().unwrap();
     std::fs::write(&binary, &new).unwrap();
     std::fs::File::open(&binary).unwrap().set_modified(modified).unwrap();
     assert_eq!(digests().await[0], sha256_hex(&new));
+
+    // An upload is verified, so the next plan need not hash it.
+    let source = root.path().join("source");
+    std::fs::write(&source, vec![3; 2 << 20]).unwrap();
+    let upload = super::local::local_file(&source).unwrap();
+    let mut op = write("/a binary", 0o755, b"", Expect::Anything);
+    if let Op::WriteFile { content, .. } = &mut op {
+        *content = Content::File(upload.clone());
+    }
+    assert!(hosts().act(&host, vec![op]).await.failed.is_none());
+    mark(&upload.sha256);
+    assert_eq!(digests().await[0], cached);
 }
 
 #[tokio::test]

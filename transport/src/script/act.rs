@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, Tracker, WorldError};
 
-use super::{Answer, HEAD, PATHS, Request, Scripts, body, decode, start};
+use super::{Answer, Request, Scripts, body, decode, start};
 use crate::account::is_valid_name;
 use crate::path::{check_step, parent, temp_path};
 use crate::{error, sh};
@@ -48,7 +48,7 @@ pub(crate) fn request(
     pods: &start::PodSettings,
 ) -> Request {
     let mut writer =
-        Writer { root: &scripts.root, script: format!("{HEAD}{PATHS}{LIBRARY}"), payload: vec![] };
+        Writer { root: &scripts.root, script: scripts.preamble() + LIBRARY, payload: vec![] };
     let involves_kubelet =
         |op: &Op| matches!(op, Op::PullImage { .. } | Op::TestPod { .. } | Op::StopOrphan { .. });
     if objects.iter().flatten().any(involves_kubelet) {
@@ -225,9 +225,15 @@ impl<'a> Writer<'a> {
                 let line = sh::quote(prints.as_deref().unwrap_or_default());
                 format!("validate {line} {} {}", self.path(path), sh::join(args))
             }
-            Op::WriteFile { path, .. } => {
-                let staging = temp_path(&staged_as(path, &ops[..at]));
-                format!("place {} {}", self.path(&staging), self.path(path))
+            Op::WriteFile { path, content, .. } => {
+                let staging = self.path(&temp_path(&staged_as(path, &ops[..at])));
+                let path = self.path(path);
+                match content {
+                    Content::File(file) => {
+                        format!("place {staging} {path} && remember_upload {path} {}", file.sha256)
+                    }
+                    _ => format!("place {staging} {path}"),
+                }
             }
             Op::RemoveFile { path, .. } => format!("remove {}", self.path(path)),
             Op::HideFile { path } => format!("hide {}", self.path(path)),

@@ -15,8 +15,7 @@ use quorate_engine::world::{
 };
 
 use super::{
-    Answer, HEAD, PATHS, Request, Scripts, body, decode, evidence, facts, mounts, process_settings,
-    readers,
+    Answer, Request, Scripts, body, decode, evidence, facts, mounts, process_settings, readers,
 };
 use crate::machine::Answers;
 use crate::{error, path, sh};
@@ -154,7 +153,8 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
     commands.extend(logs);
     let cached = scripts.binaries.words(&scripts.name);
     let commands = commands.join("\n");
-    let script = format!("{HEAD}{PATHS}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
+    let preamble = scripts.preamble();
+    let script = format!("{preamble}{LIBRARY}K={cached}\n{commands}\nprintf '@end\\n'\n");
     Request::new(&script, &[], LIMIT)
 }
 
@@ -216,8 +216,7 @@ pub(crate) fn complete_output<'a>(
 pub fn parse(scripts: &Scripts, queries: &[Query], answer: &Answer) -> Result<Answers, WorldError> {
     let host = &scripts.name;
     let lines = complete_output(host, answer)?;
-    let mut found = ScriptOutput::read(&lines, &scripts.root);
-    found.resolve_digests(scripts);
+    let found = ScriptOutput::read(&lines, &scripts.root);
     let reply = |(index, query)| match query {
         &Query::Facts => match facts::timed_out_command(&found.facts) {
             Some(command) => Err(error::command_timed_out(host, command)),
@@ -234,8 +233,6 @@ struct ScriptOutput<'a> {
     /// The mode, owner and group of each path.
     stats: BTreeMap<&'a str, (u32, Account, Account)>,
     digests: BTreeMap<&'a str, String>,
-    /// The identity of each binary whose digest is cached, or may be, by its path with the root.
-    identities: BTreeMap<&'a str, &'a str>,
     contents: BTreeMap<&'a str, &'a str>,
     entries: BTreeMap<&'a str, u64>,
     /// Why a path could not be read: `a` for absent, `p` for permission denied, `x` for untrusted.
@@ -361,16 +358,6 @@ impl<'a> ScriptOutput<'a> {
         found
     }
 
-    /// Caches the digests of the binaries that the script hashed, and fills in those of the others.
-    fn resolve_digests(&mut self, Scripts { name, root, binaries }: &Scripts) {
-        for (binary, identity) in &self.identities {
-            let digest =
-                self.digests.entry(binary.strip_prefix(root).unwrap_or(binary)).or_default();
-            *digest = binaries.resolve(name, binary, identity, digest);
-        }
-        self.digests.retain(|_, digest| !digest.is_empty());
-    }
-
     fn unit(&mut self, lines: &mut Vec<&'a str>) {
         let unit: BTreeMap<_, _> = lines.drain(..).filter_map(|l| l.split_once('=')).collect();
         if let Some(id) = unit.get("Id") {
@@ -400,7 +387,7 @@ impl<'a> ScriptOutput<'a> {
                 let (first, second) = rest.split_once(' ')?;
                 match kind {
                     "c" => drop(self.contents.insert(inside(second), first)),
-                    "i" => drop(self.identities.insert(second, first)),
+
                     "n" => drop(self.entries.insert(inside(second), first.parse().unwrap_or(0))),
                     "q" => self.processes.push((first.parse().ok()?, second.parse().ok()?)),
                     "f" => drop(self.free.insert(first.parse().ok()?, second.parse().ok()?)),

@@ -18,16 +18,6 @@ gone() {
         printf 'a %s\n' "$1"
     fi
 }
-# Succeeds if $K lists the identity of binary $1, so that it need not be hashed. Prints the identity
-# of a binary that may be cached. Only root may be able to change it, because a write through a
-# memory mapping can keep the ctime. So can a write within the same second, hence the minimum age.
-# Small files are cheap to hash, and the digest of a secret must not be stored.
-is_cached() {
-    [ -x "$1" ] && i=$(stat -L -c %s.%d.%i.%Y.%Z -- "$1" 2>/dev/null) && [ "${i%%.*}" -gt 1048576 ] || return 1
-    case " $K " in *" $1=$i "*) printf 'i %s %s\n' "$i" "$1" && return ;; esac
-    [ $(($(date +%s) - ${i##*.})) -ge 2 ] && resolve "$1" >/dev/null && printf 'i %s %s\n' "$i" "$1"
-    return 1
-}
 # A link to /dev/null, which is how a unit is masked, counts as an empty file.
 is_file() { [ -f "$1" ] || [ "$1" -ef /dev/null ]; }
 # Prints the mode and owner of existing paths, and the digests of those that are files.
@@ -40,12 +30,11 @@ look() {
     if [ $# = 0 ]; then return; fi
     printf '@stat\n'
     stat -L -c '%f %U:%u %G:%g %n' -- "$@" 2>&1
-    printf '@identity\n'
     for f in "$@"; do
         shift
-        if is_file "$f" && ! is_cached "$f"; then set -- "$@" "$f"; fi
+        if is_file "$f"; then set -- "$@" "$f"; fi
     done
-    if [ $# != 0 ]; then h=$(sha256sum -- "$@" 2>&1); fi
+    h=$(digests "$@")
     printf '@sha\n%s\n@content\n' "$h"
 }
 content() {

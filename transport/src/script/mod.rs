@@ -32,6 +32,8 @@ pub use self::formats::environment::parse_environment_file;
 pub const HEAD: &str = include_str!("head.sh");
 /// The functions that keep root from trusting paths that other users control.
 pub const PATHS: &str = include_str!("paths.sh");
+/// The functions that cache the digests of binaries on a host.
+const DIGESTS: &str = include_str!("digests.sh");
 /// The shell command that reads a script's length and then the script from stdin, and runs it.
 const BOOT: &str = r#"read -r n && s=$(head -c "$n") && eval "$s""#;
 
@@ -74,8 +76,16 @@ pub struct Scripts {
     pub name: String,
     /// The prefix of every path; empty on a real host.
     pub root: String,
-    /// The cached versions and digests of binaries.
+    /// The cached versions of binaries.
     pub binaries: Arc<BinaryCache>,
+}
+
+impl Scripts {
+    /// Returns the functions that all scripts with queries or steps share.
+    fn preamble(&self) -> String {
+        let file = sh::quote(&format!("{}/run/quorate.digests", self.root));
+        format!("{HEAD}{PATHS}DIGESTS={file}\n{DIGESTS}")
+    }
 }
 
 /// A script to run on a host, with its input.

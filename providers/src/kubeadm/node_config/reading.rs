@@ -160,6 +160,10 @@ impl ReadingRequest {
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
             }
+        } else {
+            // This is the end of a change, which may have installed binaries. The host keeps
+            // their digests, so that the next plan is as fast as any other.
+            let _ = digests_of(caller, installation::files()).await;
         }
         Ok(Reply::Message(json!(reading).to_string().as_bytes().into()))
     }
