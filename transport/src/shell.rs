@@ -124,9 +124,17 @@ impl Scripts {
 
 /// Returns an obstacle for each query about the last or next start of a service that has one.
 fn start_obstacles(host: &Inspection, queries: &[Query]) -> Vec<Option<String>> {
+    let mut effects = Vec::new();
+    for query in queries {
+        if let Query::Unmet(Requirement::InEffect(requirement)) = query {
+            effects.push(requirement);
+        }
+    }
     let obstacle = |query: &Query| match query {
         Query::Unmet(Requirement::Start(requirement)) => start::obstacle(host, requirement),
-        Query::Unmet(Requirement::InEffect(requirement)) => start::not_in_effect(host, requirement),
+        Query::Unmet(Requirement::InEffect(requirement)) => {
+            start::not_in_effect(host, requirement, &effects)
+        }
         _ => None,
     };
     queries.iter().map(obstacle).collect()

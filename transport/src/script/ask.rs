@@ -94,7 +94,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Usage { path, open } => {
                 commands.push(format!("usage {index} {} {}", word(path), sh::quote(open)));
             }
-            Query::Clock => commands.push(format!("answer {index} date +%s")),
+            Query::Clock => commands.push(format!("date '+t {index} %s'")),
             Query::Runs { unit, pod, process } => {
                 let names = sh::join([unit.as_str(), pod.as_deref().unwrap_or_default()]);
                 let process = match process {
@@ -252,6 +252,8 @@ struct ScriptOutput<'a> {
     logs: BTreeMap<usize, (&'a str, &'a str)>,
     /// The encoded text that answers a query, by the index of the query.
     values: BTreeMap<usize, &'a str>,
+    /// The lines that answer a query, by the index of the query.
+    texts: BTreeMap<usize, Vec<&'a str>>,
     facts: Vec<&'a str>,
     error_lines: Vec<&'a str>,
 }
@@ -393,6 +395,7 @@ impl<'a> ScriptOutput<'a> {
                     "f" => drop(self.free.insert(first.parse().ok()?, second.parse().ok()?)),
                     "e" => drop(self.listed.insert(first.parse().ok()?, second)),
                     "v" => drop(self.values.insert(first.parse().ok()?, second)),
+                    "t" => self.texts.entry(first.parse().ok()?).or_default().push(second),
                     "l" => drop(self.logs.insert(first.parse().ok()?, second.split_once(' ')?)),
                     _ => return None,
                 }
@@ -434,6 +437,14 @@ impl<'a> ScriptOutput<'a> {
         };
         let (unit, pod) = self.logs.get(&index).copied().unwrap_or_default();
         Reply::Log { unit: lines(unit), pod: lines(pod) }
+    }
+
+    /// Joins the lines that answer a query, without the empty ones.
+    fn text(&self, index: usize) -> Reply {
+        let Some(lines) = self.texts.get(&index) else { return Reply::Absent };
+        let text: String =
+            lines.iter().filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]).collect();
+        Reply::Value(text.into())
     }
 
     /// Parses the text that answers a query, if there is any.
@@ -482,12 +493,11 @@ impl<'a> ScriptOutput<'a> {
                 .get(&index)
                 .and_then(|text| disk(text))
                 .map_or(Reply::Absent, Reply::Disk)),
-            Query::Certificates { .. }
-            | Query::KubeadmVersion
+            Query::Certificates { .. } | Query::Clock => Ok(self.text(index)),
+            Query::KubeadmVersion
             | Query::KubeletVersion
             | Query::OtherOwner { .. }
             | Query::SshClient
-            | Query::Clock
             | Query::Unmet(_)
             | Query::SourceAddress { .. } => {
                 let path = self.values.get(&index).and_then(|path| decode(path));

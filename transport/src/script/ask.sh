@@ -7,8 +7,8 @@ answer() {
     "$@" 2>/dev/null </dev/null | base64 -w 0
     printf '\n'
 }
-# Prints each line of the input after the key $1. grep ends the last line.
-keyed() { grep -a '' | sed "s/^/$1 /"; }
+# Prints each line of the input after the key $1, and ends the last line.
+keyed() { sed -e "s/^/$1 /" -e '$a\'; }
 gone() {
     p=${1%/*}
     while [ -n "$p" ] && [ ! -e "$p" ]; do p=${p%/*}; done
@@ -44,21 +44,43 @@ content() {
         [ $? != "$UNTRUSTED" ] || printf 'x %s\n' "$1"
     fi
 }
-# Prints the certificates in file $2, and those that it embeds as a kubeconfig. Any PEM boundary
-# ends a block, so that a key is not printed even if it follows a truncated certificate.
-# A kubeconfig embeds its key too, so it is filtered here, as words, whatever its layout is.
-certificates() {
-    [ -f "$2" ] || return 0
-    a=$(open_trusted "$2" >/dev/null && head -c 1048576 <&9)
-    printf 'v %s ' "$1"
-    {
-        printf '%s\n' "$a"
-        printf '%s\n' "$a" | sed -E 's/(^|[[:space:]])#.*//' |
-            grep -aoE '[A-Za-z0-9][-A-Za-z0-9+/=]*' |
-            sed -n '/^client-certificate-data$/{n;p;}' | base64 -d
-    } | sed -n '/^-----BEGIN CERTIFICATE-----/,/-----/p' | base64 -w 0
-    printf '\n'
-} 2>/dev/null
+# Prints the lines of the certificates in text $2, as the answer to query $1. Any PEM boundary ends
+# a block, so that a key is not printed even if it follows a truncated certificate.
+certificate_lines() {
+    is_inside=
+    for line in $2; do
+        case $is_inside,$line in
+        ,'-----BEGIN CERTIFICATE-----'*) is_inside=1 ;;
+        ,*) continue ;;
+        *-----*) is_inside= ;;
+        esac
+        printf 't %s %s\n' "$1" "$line"
+    done
+}
+# Prints the client certificates that kubeconfig $1 embeds, in base64. It embeds its key too, so it
+# is filtered here, as words, whatever its layout is.
+embedded_certificates() {
+    words=$(printf '%s\n' "$1" |
+        sed -zE 's/(^|[[:space:]])#[^\n]*//g; s,[^-A-Za-z0-9+/=]+,\n,g; s,(^|\n)[-+/=]+,\1,g')
+    previous=
+    for word in $words; do
+        [ "$previous" != client-certificate-data ] || printf '%s\n' "$word"
+        previous=$word
+    done
+}
+# Prints the certificates in file $2, and those that it embeds as a kubeconfig.
+certificates() (
+    [ -f "$2" ] || exit 0
+    text=$(open_trusted "$2" >/dev/null && head -c 1048576 <&9)
+    IFS=$NL
+    set -f
+    # The file exists, even if it has no certificate.
+    printf 't %s \n' "$1"
+    certificate_lines "$1" "$text"
+    case $text in
+    *client-certificate-data*) certificate_lines "$1" "$(embedded_certificates "$text" | base64 -d)" ;;
+    esac
+) 2>/dev/null
 count() {
     n=0
     for f in "$1"/* "$1"/.[!.]* "$1"/..?*; do
@@ -68,7 +90,8 @@ count() {
 }
 listing() {
     if [ -d "$2" ]; then
-        printf 'f %s %s\n' "$1" "$(df -B 1 --output=avail -- "$2" | tail -n 1 | tr -d ' ')"
+        free=$(df -B 1 --output=avail -- "$2")
+        printf 'f %s %s\n' "$1" "${free##*[!0-9]}"
         printf 'e %s ' "$1"
         find -L "$2" -maxdepth 1 -type f -printf '%s %T@ =' \
             \( \( -name '*.db' -o -name db -o -name '*.wal' \) -exec sh -c 'head -c 64 -- "$0" | base64 -w 0' {} \; -o -true \) -printf ' %f\0' |
@@ -195,7 +218,7 @@ kubeadm_dry_run() (
     if [ "$r" = 0 ]; then
         printf '0\n'
         cat -- "$d/printed"
-        find "$d/out" \( -name 'kube-*.yaml' -o -name config.yaml \) -printf '\n---\n' -exec cat {} \;
+        find "$d/out" \( -name 'kube-*.yaml' -o -name config.yaml \) -exec sed -s '1s/^/\n---\n/' {} +
     else
         printf '%s\n' "$r"
         tail -c 2000 -- "$d/errors"
@@ -287,8 +310,13 @@ readers() {
 holders() {
     # The kernel returns the list in pieces, and skips a lock if an earlier one is released between
     # two of them. A running member would then count as stopped, so the list is read twice.
-    for p in $(sed -nE 's/^[0-9]+: FLOCK .* ([0-9]+) [^ ]+:[^ ]+:[0-9]+ .*/\1/p' /proc/locks /proc/locks 2>/dev/null | sort -u); do
-        if [ "$(find -L "/proc/$p/fd" -maxdepth 1 -samefile "$2" 2>/dev/null)" ]; then printf 'q %s %s\n' "$1" "$p"; fi
+    checked=
+    for p in $(sed -nE 's/^[0-9]+: FLOCK .* ([0-9]+) [^ ]+:[^ ]+:[0-9]+ .*/\1/p' /proc/locks /proc/locks 2>/dev/null); do
+        case "$checked " in *" $p "*) continue ;; esac
+        checked="$checked $p"
+        for descriptor in "/proc/$p/fd"/*; do
+            if [ "$descriptor" -ef "$2" ]; then printf 'q %s %s\n' "$1" "$p" && break; fi
+        done
     done
 }
 # Prints the settings of the process that holds a lock on file $1, with the variables that start
@@ -362,7 +390,7 @@ logs() {
 # the files, because systemd may not have been reloaded. Mount options may be secret, and stay here.
 mounts() {
     printf 'path %s\n' "$(realpath -m -- "$1" || printf %s "$1")"
-    cut -d ' ' -f 5 /proc/self/mountinfo | keyed mounted
+    sed -E 's/^([^ ]* ){4}([^ ]*).*/mounted \2/' /proc/self/mountinfo
     while read -r device point _ || [ -n "$device" ]; do
         printf 'fstab %s %s\n' "$device" "$point"
         case $device in '#'*) ;; *) link_target "$point" ;; esac

@@ -1,16 +1,15 @@
 # Reads what the next start of a service depends on. The Rust code in `start` parses and judges it.
 # No function changes the host.
 
-# Runs a command, and prints its number $1, its exit status and its output. Prints nothing for users
-# other than root, because they cannot see all files and processes.
+# Runs a command, and prints its number $1, its exit status, its output and a null byte, which no
+# variable can contain. Prints nothing for users other than root, because they cannot see all files
+# and processes.
 report() {
     [ -O / ] || return 0
     printf '%s ' "$1"
     shift
     output=$("$@" 2>/dev/null </dev/null)
-    printf '%s ' "$?"
-    [ -z "$output" ] || printf %s "$output" | base64 -w 0
-    printf '\n'
+    printf '%s %s\0' "$?" "$output"
 }
 limited() { timeout $((10 * SCALE)) "$@"; }
 with_stderr() { "$@" 2>&1; }
@@ -28,7 +27,8 @@ list() { printf '%s\n' "$1"/*; }
 # Succeeds if a file after $1 was written after the process in directory $1 of /proc started, with
 # 2 seconds of slack for rounding.
 written_since() {
-    started=$(sed 's/.*) //' "$1/stat" | cut -d ' ' -f 20)
+    read -r started <"$1/stat" || return 2
+    started=$(set -f && set -- ${started##*) } && echo "${20}")
     [ -n "$started" ] || return 2
     started=$(($(sed -n 's/^btime //p' /proc/stat) + started / 100 + 2))
     shift
@@ -37,18 +37,26 @@ written_since() {
 # Runs a command with the user and the groups of the process in directory $1 of /proc. It runs as
 # root if there is no such process, or if that has capabilities, which may override permissions.
 as_process() {
+    user= group= groups= capabilities=unknown
     # The process can exit at any time, so its status is read only once. Without IDs, setpriv would
     # exit with 1, which is also how the command says no.
-    process_status=$([ -z "$1" ] || cat -- "$1/status" 2>/dev/null)
+    [ -z "$1" ] || while read -r key first others; do
+        case $key in
+        Uid:) user=$first ;;
+        Gid:) group=$first ;;
+        Groups:) for other in $first $others; do groups=$groups,$other; done ;;
+        CapEff:) capabilities=$first ;;
+        esac
+    done 2>/dev/null <"$1/status"
     shift
-    if printf '%s\n' "$process_status" | grep -q '^CapEff:.0*$' && command -v setpriv >/dev/null; then
-        ids=$(printf '%s\n' "$process_status" |
-            sed -nE 's/^[UG]id:.([0-9]+).*/\1/p; s/^Groups://p' | xargs | tr ' ' ,)
-        groups=${ids#*,}
-        limited setpriv "--reuid=${ids%%,*}" "--regid=${groups%%,*}" "--groups=$groups" -- "$@"
-    else
-        limited "$@"
-    fi
+    # `test` opens nothing, so it needs no time limit.
+    limit=limited
+    [ "$1" != test ] || limit=
+    case $capabilities in
+    *[!0]*) ;;
+    *) ! command -v setpriv >/dev/null || set -- setpriv "--reuid=$user" "--regid=$group" "--groups=$group$groups" -- "$@" ;;
+    esac
+    $limit "$@"
 }
 # Like as_process, if root can trust program $2. A script might start the service that it wraps.
 run_trusted() {

@@ -7,13 +7,24 @@ use quorate_engine::world::EffectRequirement;
 use super::kubelet_settings::Kubelet;
 use super::{Inspection, kubelet_overrides};
 
-/// Returns why a process does not meet a requirement, as a clause.
-pub(crate) fn not_in_effect(host: &Inspection, requirement: &EffectRequirement) -> Option<String> {
+/// Returns why a process does not meet a requirement, as a clause. `all` are the requirements that
+/// are asked about with it.
+pub(crate) fn not_in_effect(
+    host: &Inspection,
+    requirement: &EffectRequirement,
+    all: &[&EffectRequirement],
+) -> Option<String> {
     match requirement {
         EffectRequirement::Arguments { program, arguments } => {
             other_arguments(host, program, arguments)
         }
-        EffectRequirement::Loaded { program, path } => not_loaded(host, program, path),
+        EffectRequirement::Loaded { program, path } => {
+            // Usually no file is new, which one command shows for all of them.
+            if !may_have_new_files(host, program, all) {
+                return None;
+            }
+            not_loaded(host, program, path)
+        }
         EffectRequirement::KubeletHas(setting) => {
             let next_start = Kubelet::of(host);
             let arguments = arguments_of(host, "kubelet")?.into_iter().map(str::to_owned).collect();
@@ -56,6 +67,19 @@ fn other_arguments(host: &Inspection, program: &str, wanted: &[String]) -> Optio
 
 fn flag_name(word: &str) -> Option<&str> {
     word.split('=').next().filter(|name| name.starts_with('-'))
+}
+
+fn may_have_new_files(host: &Inspection, program: &str, all: &[&EffectRequirement]) -> bool {
+    let Some(process) = process_of(host, program) else { return false };
+    let mut command = vec!["written_since", process];
+    for requirement in all {
+        if let EffectRequirement::Loaded { program: reader, path } = requirement
+            && reader == program
+        {
+            command.push(path);
+        }
+    }
+    host.confirms(&command)
 }
 
 fn not_loaded(host: &Inspection, program: &str, path: &str) -> Option<String> {

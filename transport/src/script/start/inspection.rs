@@ -32,16 +32,19 @@ impl Inspection {
             return None;
         }
         let mut script = format!("{HEAD}{PATHS}{}printf '\\n@quorate ask\\n'\n", super::LIBRARY);
+        script.push_str("{\n");
         for (index, command) in wanted.iter().enumerate() {
             script.push_str(&format!("report {index} {command}\n"));
         }
-        script.push_str("printf '@end\\n'\n");
+        script.push_str("} | base64 -w 0\nprintf '\\n@end\\n'\n");
         Some(Request::new(&script, &[], Duration::from_secs(60)))
     }
 
     /// Records the lines that this script has printed.
     pub fn record(&mut self, lines: &[&str]) {
-        let mut reports: BTreeMap<_, _> = lines.iter().copied().filter_map(report).collect();
+        let bytes = Zeroizing::new(lines.first().and_then(|line| decode(line)).unwrap_or_default());
+        let records = bytes.split_inclusive(|byte| *byte == 0);
+        let mut reports: BTreeMap<_, _> = records.filter_map(report).collect();
         self.answer(|index, _| reports.remove(&index));
     }
 
@@ -94,10 +97,10 @@ impl Inspection {
     }
 }
 
-/// Parses a line of the shell function `report`.
-fn report(line: &str) -> Option<(usize, (u8, String))> {
-    let (index, rest) = line.split_once(' ')?;
-    let (status, encoded) = rest.split_once(' ')?;
-    let bytes = Zeroizing::new(decode(encoded)?);
-    Some((index.parse().ok()?, (status.parse().ok()?, String::from_utf8_lossy(&bytes).into())))
+/// Parses a complete record of the shell function `report`.
+fn report(record: &[u8]) -> Option<(usize, (u8, String))> {
+    let text = String::from_utf8_lossy(record.strip_suffix(b"\0")?);
+    let (index, rest) = text.split_once(' ')?;
+    let (status, output) = rest.split_once(' ')?;
+    Some((index.parse().ok()?, (status.parse().ok()?, output.to_owned())))
 }

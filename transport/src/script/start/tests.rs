@@ -296,7 +296,8 @@ fn inspect_in_shell<T>(properties: &str, judge: impl Fn(&Inspection) -> T) -> T 
         let mut shell = shell.spawn().unwrap();
         write!(shell.stdin.take().unwrap(), "systemctl() {{ echo \"$UNIT\"; }}\n{script}").unwrap();
         let output = String::from_utf8(shell.wait_with_output().unwrap().stdout).unwrap();
-        host.record(&output.lines().collect::<Vec<_>>());
+        let lines = output.lines().skip_while(|line| *line != "@quorate ask").skip(1);
+host.record(&lines.collect::<Vec<_>>());
     }
 }
 
@@ -358,7 +359,9 @@ fn process_that_exits_is_not_denied_access() {
 
 #[track_caller]
 fn check_effect(requirement: &EffectRequirement, changes: &[Stub<'_>], expected: &str) {
-    let found = inspect(changes, |host| not_in_effect(host, requirement)).0.unwrap_or_default();
+    let found = inspect(changes, |host| not_in_effect(host, requirement, &[requirement]))
+        .0
+        .unwrap_or_default();
     assert_eq!(found.is_empty(), expected.is_empty(), "{changes:?}: {found}");
     assert!(found.contains(expected) && !found.contains("secret"), "{changes:?}: {found}");
 }
