@@ -17,6 +17,7 @@ mod frame;
 pub mod grpc;
 mod host_lock;
 pub mod http;
+mod known_files;
 pub mod local;
 pub mod login;
 pub mod machine;
@@ -198,8 +199,12 @@ impl Hosts {
         self.permit.iter().try_for_each(|permit| permit(&connection))?;
         let Connection { name, root, transport, .. } = connection.clone();
         tracing::info!(host = %name, ?transport, "connecting");
-        let scripts =
-            Scripts { name, root: root.unwrap_or_default(), binaries: self.binaries.clone() };
+        let scripts = Scripts {
+            name,
+            root: root.unwrap_or_default(),
+            binaries: self.binaries.clone(),
+            files: Default::default(),
+        };
         Ok(match transport {
             Transport::Directory => Arc::new(Directory::open(&scripts.name, &scripts.root)?),
             Transport::Local => Arc::new(LocalShell { scripts, sudo: connection.sudo }),

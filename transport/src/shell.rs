@@ -32,8 +32,11 @@ impl Scripts {
         let mut answers = if queries.iter().all(is_about_start) {
             vec![Ok(Reply::Absent); queries.len()]
         } else {
-            let answer = shell.read(ask::request(self, queries)).await?;
-            ask::parse(self, queries, &answer)?
+            let sent = self.files.conditional(queries);
+            let answer = shell.read(ask::request(self, &sent.queries)).await?;
+            let mut answers = ask::parse(self, &sent.queries, &answer)?;
+            self.files.complete(sent, &mut answers);
+            answers
         };
         let obstacles = self.inspect(shell, |host| start_obstacles(host, queries)).await?;
         for (answer, obstacle) in answers.iter_mut().zip(obstacles) {

@@ -206,7 +206,12 @@ fn failed_listing_is_an_error() {
     let root = tempfile::tempdir().unwrap();
     std::fs::create_dir(root.path().join("data")).unwrap();
     let prefix = root.path().display().to_string();
-    let scripts = Scripts { name: "h1".to_owned(), root: prefix, binaries: Arc::default() };
+    let scripts = Scripts {
+        name: "h1".to_owned(),
+        root: prefix,
+        binaries: Arc::default(),
+        files: Default::default(),
+    };
     let queries = ["/data", "/none"].map(|path| Query::Names { path: path.into() });
     let [option, boot] = arguments(false);
     let mut sh = Command::new("sh");
@@ -530,7 +535,12 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
     }
     let name = "h1".to_owned();
     let prefix = root.path().display().to_string();
-    let scripts = super::script::Scripts { name, root: prefix, binaries: Arc::default() };
+    let scripts = super::script::Scripts {
+        name,
+        root: prefix,
+        binaries: Arc::default(),
+        files: Default::default(),
+    };
     let input = super::script::act::request(&scripts, &[vec![op]], &Default::default()).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
     let mut sh = Command::new("sh");
@@ -918,5 +928,22 @@ async fn tracker_follows_the_steps_and_the_upload_of_a_running_script() {
         reached = position.wait_for(|position| position.done == 1) => {
             assert_eq!(reached.unwrap().upload, Some((file, 7)));
         }
+    }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn file_that_is_read_again_has_its_current_content() {
+    let root = tempfile::tempdir().unwrap();
+    let host = host(Transport::Local, root.path());
+    let hosts = hosts();
+    for text in ["first", "first", "", "second", "first"] {
+        std::fs::write(root.path().join("file"), text).unwrap();
+        let query = |content| Query::File { path: "/file".to_owned(), content };
+        let queries = vec![query(WantContent::Always), query(WantContent::Never)];
+        let replies = hosts.ask(&host, queries).await.unwrap();
+        let [Reply::File(always), Reply::File(never)] = &replies[..] else { panic!("{replies:?}") };
+        assert_eq!(always.content.as_deref(), Some(text.as_bytes()));
+        assert_eq!(never.content, None);
     }
 }

@@ -24,6 +24,7 @@ use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
 use super::binary_cache::BinaryCache;
+use super::known_files::KnownFiles;
 use super::sh;
 
 pub use self::formats::environment::parse_environment_file;
@@ -78,6 +79,8 @@ pub struct Scripts {
     pub root: String,
     /// The cached versions of binaries.
     pub binaries: Arc<BinaryCache>,
+    /// The contents that have been read.
+    pub files: KnownFiles,
 }
 
 impl Scripts {
