@@ -6,7 +6,6 @@
 //! The ConfigMap is updated through the API, because `kubeadm init phase upload-config` needs a
 //! complete file.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,18 +21,10 @@ use rustls::ClientConfig;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::drain::{NodeEdit, NodeQuery};
-use super::encryption::installed::KeysRequest;
-use super::encryption::usage;
-use super::health::{Purpose, observe};
-use super::in_effect::Expected;
 use super::kubeconfig::Kubeconfig;
-use super::manifest_edit::ManifestEdit;
 use super::node::{ADMIN_CONF, MANIFEST};
-use super::node_config::ReadingRequest;
+use super::request::envelope;
 use super::stacked::LocalEtcd;
-use super::startup::Stop;
-use super::survey::NodeReply;
 use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
 use crate::kube::pod::flag_in;
@@ -49,14 +40,9 @@ const PREVIOUS_ETCD: &str = "quorate/former-etcd";
 const MAX_ATTEMPTS: usize = 6;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A request to the API server of a host.
+/// A request that this client answers by itself.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct ApiServerCall {
-    api_server: Call,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum Call {
+pub(super) enum ClientCall {
     Readiness,
     /// The readiness of the API server at another IP address.
     ReadinessOf(String),
@@ -66,20 +52,10 @@ enum Call {
     },
     /// An anonymous request for a URL.
     Probe(String),
-    Health(Purpose),
     Settings,
-    NodeConfig(Box<ReadingRequest>),
-    Startup(Box<Stop>),
-    InEffect(Expected),
     Access,
-    Keys(Vec<String>),
-    Encryption(KeysRequest),
-    KeyUsage(BTreeSet<String>),
     SetEtcd(Option<ExternalEtcd>),
     SetLocalEtcd(LocalEtcd),
-    Nodes(NodeQuery),
-    ChangeNode(NodeEdit),
-    EditManifest(ManifestEdit),
 }
 
 /// How a host reaches an API server.
@@ -91,13 +67,13 @@ pub(super) enum Route {
     Kubeconfig(String),
 }
 
-fn request(api_server: Call) -> Json {
-    json!(ApiServerCall { api_server })
+fn request(call: ClientCall) -> Json {
+    envelope(json!(call))
 }
 
 /// Queries `/readyz`. Only status 200 means that the API server is ready.
 pub(super) fn readiness(host: &Host) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Readiness) })
+    steps::ask(host, Query::Api { request: request(ClientCall::Readiness) })
 }
 
 /// Returns true if a reply to [`readiness`] comes from an API server that has not loaded its RBAC
@@ -112,28 +88,26 @@ pub(super) fn lacks_rbac_rules(readiness: &Reply) -> bool {
 
 /// Like [`readiness`], for the API server at another IP `address`, on the same port.
 pub(super) fn readiness_of(host: &Host, address: &str) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::ReadinessOf(address.to_owned())) })
+    steps::ask(host, Query::Api { request: request(ClientCall::ReadinessOf(address.to_owned())) })
 }
 
 /// Reads a path of the API. If the host's files do not permit that, the reply is a
 /// [`Reply::Value`] with the reason.
 pub(super) fn get(host: &Host, route: Route, path: &str) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Get { route, path: path.to_owned() }) })
+    steps::ask(
+        host,
+        Query::Api { request: request(ClientCall::Get { route, path: path.to_owned() }) },
+    )
 }
 
 /// Requests a URL as the kubelet does for a probe.
 pub(super) fn probe(host: &Host, url: &str) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Probe(url.to_owned())) })
-}
-
-/// Observes a node. See [`super::health::NodeHealth::of`].
-pub(super) fn health(host: &Host, purpose: Purpose) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Health(purpose)) })
+    steps::ask(host, Query::Api { request: request(ClientCall::Probe(url.to_owned())) })
 }
 
 /// Queries kubeadm's ConfigMaps. See [`settings_in`].
 pub(super) fn settings(host: &Host) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Settings) })
+    steps::ask(host, Query::Api { request: request(ClientCall::Settings) })
 }
 
 /// Decodes a reply to [`settings`]. Returns `None` if the API server did not return them.
@@ -142,42 +116,11 @@ pub(super) fn settings_in(reply: &Reply) -> Option<Settings> {
     serde_json::from_slice(bytes).ok()
 }
 
-/// Queries the files of a node, and what its kubeadm generates. See [`ReadingRequest::answer`].
-pub(super) fn node_config(host: &Host, node: ReadingRequest) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::NodeConfig(Box::new(node))) })
-}
-
-/// Queries what keeps the programs of a node from starting again.
-pub(super) fn startup(host: &Host, stop: Stop) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Startup(Box::new(stop))) })
-}
-
-/// Queries what the running programs of a node lack.
-pub(super) fn in_effect(host: &Host, expected: Expected) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::InEffect(expected)) })
-}
-
 /// Like [`readiness`], and also checks with a dry run that kubeadm's ConfigMap can be updated. If
 /// the API server is ready, the reply has the ConfigMap. If access is denied or TLS keeps failing,
 /// the reply is a [`Reply::Value`] with the reason.
 pub(super) fn access(host: &Host) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Access) })
-}
-
-/// Queries the keys of a host, the files at the `captured` paths, and the settings of its cluster.
-/// See [`NodeReply::of`].
-pub(super) fn keys(host: &Host, captured: &[String]) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Keys(captured.to_vec())) })
-}
-
-/// Queries the encryption keys of a host's API server.
-pub(super) fn encryption(host: &Host, keys: KeysRequest) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Encryption(keys)) })
-}
-
-/// Queries the keys with which these resources are stored in etcd.
-pub(super) fn key_usage(host: &Host, resources: BTreeSet<String>) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::KeyUsage(resources)) })
+    steps::ask(host, Query::Api { request: request(ClientCall::Access) })
 }
 
 /// Returns a step that records `etcd` in kubeadm's ConfigMap. `None` means stacked etcd.
@@ -186,77 +129,43 @@ pub(super) fn set_etcd(host: &Host, etcd: Option<ExternalEtcd>) -> Step {
         Some(_) => "set these members as the external etcd in the kubeadm-config ConfigMap",
         None => "restore the stacked etcd settings in the kubeadm-config ConfigMap",
     };
-    Step::on(host, Op::Call { request: request(Call::SetEtcd(etcd)), what: what.to_owned() })
+    Step::on(host, Op::Call { request: request(ClientCall::SetEtcd(etcd)), what: what.to_owned() })
 }
 
 /// Returns a step that records the settings of the stacked members in kubeadm's ConfigMap.
 pub(super) fn set_local_etcd(host: &Host, etcd: LocalEtcd) -> Step {
     let what = "set the members' flags and data directory in the kubeadm-config ConfigMap";
-    Step::on(host, Op::Call { request: request(Call::SetLocalEtcd(etcd)), what: what.to_owned() })
+    Step::on(
+        host,
+        Op::Call { request: request(ClientCall::SetLocalEtcd(etcd)), what: what.to_owned() },
+    )
 }
 
-/// Queries what a drain depends on. See [`super::drain::decode`].
-pub(super) fn query_nodes(host: &Host, query: NodeQuery) -> Ask {
-    steps::ask(host, Query::Api { request: request(Call::Nodes(query)) })
-}
-
-/// Returns the operation that drains or uncordons a node.
-pub(super) fn change_node(change: NodeEdit, what: String) -> Op {
-    Op::Call { request: request(Call::ChangeNode(change)), what }
-}
-
-/// Returns the operation that edits a manifest.
-pub(super) fn edit_manifest(edit: ManifestEdit, what: String) -> Op {
-    Op::Call { request: request(Call::EditManifest(edit)), what }
-}
-
-impl ApiServerCall {
+impl ClientCall {
     /// Runs one of this module's queries.
-    pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        match &self.api_server {
-            Call::NodeConfig(request) => return request.answer(caller).await,
-            Call::Nodes(query) => return Ok(query.answer(caller).await),
-            Call::Encryption(request) => return request.answer(caller).await,
-            Call::KeyUsage(resources) => return Box::pin(usage::answer(caller, resources)).await,
-            Call::Startup(stop) => return stop.answer(caller).await,
-            Call::InEffect(expected) => return expected.answer(caller).await,
-            _ => {}
-        }
-        match &self.api_server {
-            Call::Health(purpose) => {
-                let health = Box::pin(observe(caller, *purpose)).await?;
-                return Ok(Reply::Message(json!(health).to_string().as_bytes().into()));
-            }
-            Call::Probe(url) => return get_url(caller, url, tls_client::anonymous()).await,
-            Call::Get { route: Route::Kubeconfig(kubeconfig), path } => {
+    pub async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        match self {
+            ClientCall::Probe(url) => return get_url(caller, url, tls_client::anonymous()).await,
+            ClientCall::Get { route: Route::Kubeconfig(kubeconfig), path } => {
                 return get_with(caller, kubeconfig, path).await;
             }
             _ => {}
         }
-        let client = Client::of(caller).await?;
-        if let Call::Keys(captured) = &self.api_server {
-            // A host without a usable API server may still have keys.
-            let settings = match &client {
-                Ok(client) => client.settings().await,
-                Err(_) => None,
-            };
-            return NodeReply::read(caller, captured, settings).await;
-        }
-        let client = match client {
+        let client = match Client::of(caller).await? {
             Ok(client) => client,
             Err(why) => return Ok(Reply::Value(why.into())),
         };
-        match &self.api_server {
-            Call::Access => {
+        match self {
+            ClientCall::Access => {
                 let checked = tokio::time::timeout(scaled(2 * LIMIT), client.access()).await;
                 checked.unwrap_or_else(|_| Ok(Reply::failed("the request timed out")))
             }
-            Call::Settings => {
+            ClientCall::Settings => {
                 let json = json!(client.settings().await).to_string();
                 Ok(Reply::Message(json.as_bytes().into()))
             }
-            Call::Get { path, .. } => client.get(path).await,
-            Call::ReadinessOf(address) => {
+            ClientCall::Get { path, .. } => client.get(path).await,
+            ClientCall::ReadinessOf(address) => {
                 let ip = address.parse().map_err(|_| caller.unknown(address))?;
                 let socket = SocketAddr::new(ip, client.socket.port());
                 Client { socket, ..client }.get("/readyz").await
@@ -265,16 +174,11 @@ impl ApiServerCall {
         }
     }
 
-    /// Runs the step from [`change_node`], [`edit_manifest`], [`set_etcd`] or [`set_local_etcd`].
-    pub(crate) async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
-        match &self.api_server {
-            Call::ChangeNode(change) => return change.run(caller).await,
-            Call::EditManifest(edit) => return edit.run(caller).await,
-            _ => {}
-        }
-        let edit = |config| match &self.api_server {
-            Call::SetEtcd(etcd) => with_etcd(config, etcd.as_ref()),
-            Call::SetLocalEtcd(etcd) => with_local_etcd(config, etcd),
+    /// Runs the step from [`set_etcd`] or [`set_local_etcd`].
+    pub async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        let edit = |config| match self {
+            ClientCall::SetEtcd(etcd) => with_etcd(config, etcd.as_ref()),
+            ClientCall::SetLocalEtcd(etcd) => with_local_etcd(config, etcd),
             _ => Err("a query was sent as a change".to_owned()),
         };
         let client = Client::of(caller).await?.map_err(|why| not_updated(caller, &why))?;
@@ -331,7 +235,7 @@ impl Client<'_> {
     }
 
     /// Returns `None` if the API server does not serve them.
-    async fn settings(&self) -> Option<Settings> {
+    pub async fn settings(&self) -> Option<Settings> {
         let (cluster, kubelet) = tokio::join!(self.get(CONFIG), self.get(KUBELET_CONFIG));
         let cluster = document_in(&cluster.ok()?, "ClusterConfiguration")?;
         Some(Settings { cluster, kubelet: document_in(&kubelet.ok()?, "kubelet")? })

@@ -16,7 +16,6 @@ use zeroize::Zeroizing;
 use super::component::Component;
 use super::declared_file::DeclaredFile;
 use super::encryption::source::Source;
-use super::health::Cause;
 use super::keys::DEFAULT_ENCRYPTION_FILE;
 use super::node;
 use crate::attrs;
@@ -33,6 +32,10 @@ use crate::kube::yaml::without_nulls;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
+/// What to do if an API server rejects its probes.
+pub(super) const ANONYMOUS_PROBES: &str = "The kubelet's probes need anonymous access to /livez and \
+    /readyz. Since Kubernetes 1.32, `anonymous.conditions` in the file of `authentication-config` \
+    can allow only those, in place of `anonymous-auth=false`.";
 /// The sections of a `ClusterConfiguration` that Quorate reads itself, and their fields.
 const INTERPRETED_FIELDS: [&str; 10] = [
     "apiServer",
@@ -209,7 +212,7 @@ impl Declared {
             let detail = format!(
                 "With `anonymous-auth=false`, the API server answers its probes with status 401, \
                  and the kubelet kills it after four minutes. {}",
-                Cause::ProbeRejected.advice()
+                ANONYMOUS_PROBES
             );
             return Err(attrs::invalid(cluster_configuration, detail));
         }

@@ -14,13 +14,14 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::api_client;
 use super::node::KUBELET_CONFIG;
 use super::programs;
-pub use super::programs::Programs;
 use crate::kube::container::Container;
 use crate::kube::fields::Fields;
 use crate::kube::flag_files;
+use crate::kubeadm::request::{self, NodeRequest};
+
+pub use super::programs::Programs;
 
 /// The condition of [`until_in_effect`].
 const CONDITION: &str = "in effect";
@@ -34,6 +35,10 @@ pub(super) struct Expected {
     pub programs: Programs,
     /// The settings that the kubelet must take from its file.
     pub kubelet_settings: Fields,
+}
+
+impl NodeRequest for Expected {
+    const NAME: &str = "InEffect";
 }
 
 /// Something that a running program lacks.
@@ -85,7 +90,7 @@ impl Expected {
     /// Returns the step that waits until nothing is outdated.
     pub fn wait(self, host: &Host) -> Step {
         let what = format!("the files of {} are in effect", self.programs.describe());
-        let asks = vec![api_client::in_effect(host, self)];
+        let asks = vec![request::ask(host, &self)];
         let condition = CONDITION.into();
         Step::on(
             host,
@@ -138,10 +143,7 @@ pub(super) async fn overridden(
 
 /// Compares all programs of a node with their files. See [`Outdated::all_in`].
 pub fn ask(host: &Host) -> Ask {
-    api_client::in_effect(
-        host,
-        Expected { programs: Programs::all(), kubelet_settings: Fields::new() },
-    )
+    request::ask(host, &Expected { programs: Programs::all(), kubelet_settings: Fields::new() })
 }
 
 /// Waits until programs that have restarted have their flags and files. It must follow the wait for

@@ -14,9 +14,9 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::api_client;
 use super::component::Component;
 use crate::kube::yaml;
+use crate::kubeadm::request::{self, NodeRequest};
 
 /// The label whose new value makes the kubelet restart a pod that is otherwise unchanged.
 const LABEL: &str = "quorate/restarted";
@@ -31,6 +31,10 @@ pub struct ManifestEdit {
     label_value: String,
     /// The new value of `--etcd-servers`.
     etcd_servers: Option<String>,
+}
+
+impl NodeRequest for ManifestEdit {
+    const NAME: &str = "EditManifest";
 }
 
 impl ManifestEdit {
@@ -64,7 +68,7 @@ impl ManifestEdit {
             what += &format!(", and with {ETCD_SERVERS}{servers}");
         }
         let effect = NodeEffect::Restart(name.to_owned());
-        Step::on(host, api_client::edit_manifest(self, what)).with_effect(effect)
+        Step::on(host, request::call(&self, what)).with_effect(effect)
     }
 
     /// Returns the path of the file that is read.

@@ -11,7 +11,6 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, join_al
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-use super::api_client;
 use super::cluster::encryption::{EncryptionAttrs, known};
 use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
 use super::declared::{Declared, release_of};
@@ -25,6 +24,8 @@ use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml;
+use crate::kubeadm::request;
+use crate::kubeadm::survey::CaptureRequest;
 use crate::tls::bundle;
 
 pub use super::cluster::is_managed;
@@ -51,7 +52,7 @@ impl ObservedControlPlane {
     pub async fn read(look: &dyn Look, configured: &Value, object: Value) -> Self {
         let captured = cluster::captured_files(configured);
         let nodes = real_nodes(configured).into_iter().map(async |(name, node)| {
-            let query = api_client::keys(&node.host, &captured).query;
+            let query = request::ask(&node.host, &CaptureRequest(captured.to_vec())).query;
             let replies = look.ask(&node.host, vec![query]).await;
             Some((name, NodeReply::of(replies.ok()?.first()?)?.observed()))
         });
@@ -140,7 +141,7 @@ impl ObservedControlPlane {
             if observed.summary.encryption_file.as_ref() != Some(&path) {
                 continue;
             }
-            let query = api_client::encryption(&listed.host, KeysRequest::WITHOUT_SCAN).query;
+            let query = request::ask(&listed.host, &KeysRequest::WITHOUT_SCAN).query;
             let replies = look.ask(&listed.host, vec![query]).await.unwrap_or_default();
             let Some(mut found) = replies.first().and_then(KeysReply::of) else { continue };
             // A node's own edit must not encrypt anything, but the current data may need it.

@@ -46,29 +46,13 @@ attributes! {
 /// The part of `etcd.local` that Quorate sets.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct LocalEtcd {
-    data_dir: String,
-    flags: BTreeMap<String, String>,
+    pub data_dir: String,
+    pub flags: BTreeMap<String, String>,
 }
 
 impl LocalEtcd {
-    /// Returns `None` if the object leaves the section alone.
-    fn wanted(object: &Value) -> Option<LocalEtcd> {
-        let MemberSettings { data_dir, extra_args } = Stacked::of(object).member_settings()?;
-        let mut flags = BTreeMap::new();
-        // Every node can read the ConfigMap, and a saved plan has the step.
-        if !extra_args.is_secret() {
-            for (name, value) in extra_args.known? {
-                if !value.is_secret() {
-                    flags.insert(name, value.known?);
-                }
-            }
-        }
-        flags.insert("initial-cluster-state".to_owned(), "existing".to_owned());
-        Some(LocalEtcd { data_dir, flags })
-    }
-
     /// Reads a `ClusterConfiguration`. Returns `None` if its etcd is external.
-    fn read(cluster: &Json) -> Option<LocalEtcd> {
+    pub fn read(cluster: &Json) -> Option<LocalEtcd> {
         if cluster["etcd"]["external"].is_object() {
             return None;
         }
@@ -108,7 +92,7 @@ impl LocalEtcd {
         true
     }
 
-    fn digest(&self) -> String {
+    pub fn digest(&self) -> String {
         sha256_hex(json!(self).to_string().as_bytes())
     }
 }
@@ -131,7 +115,7 @@ pub(super) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut 
     if UsedEtcd::of(request.proposed).stacked() != Some(true) {
         return;
     }
-    let Some(wanted) = LocalEtcd::wanted(request.proposed) else { return };
+    let Some(wanted) = wanted_settings(request.proposed) else { return };
     let Some(via) = via else { return };
     // A rollback from external etcd brings back the section as it was before the migration.
     let is_rollback = UsedEtcd::of(seen).stacked() == Some(false);
@@ -149,6 +133,22 @@ pub(super) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut 
     planned.steps.push(api_client::set_local_etcd(via, wanted));
 }
 
+/// Returns `None` if the object leaves the section alone.
+fn wanted_settings(object: &Value) -> Option<LocalEtcd> {
+    let MemberSettings { data_dir, extra_args } = Stacked::of(object).member_settings()?;
+    let mut flags = BTreeMap::new();
+    // Every node can read the ConfigMap, and a saved plan has the step.
+    if !extra_args.is_secret() {
+        for (name, value) in extra_args.known? {
+            if !value.is_secret() {
+                flags.insert(name, value.known?);
+            }
+        }
+    }
+    flags.insert("initial-cluster-state".to_owned(), "existing".to_owned());
+    Some(LocalEtcd { data_dir, flags })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn flags_and_the_guard_replace_those_in_either_api_version() {
-        let wanted = LocalEtcd::wanted(&quota()).unwrap();
+        let wanted = wanted_settings(&quota()).unwrap();
         let list = json!([
             { "name": "initial-cluster-state", "value": "existing" },
             { "name": "quota-backend-bytes", "value": "8" },
@@ -191,7 +191,7 @@ mod tests {
         for extra_args in
             [flag(Value::from("x").sensitive_if(true)), flag("x".into()).sensitive_if(true)]
         {
-            let flags = LocalEtcd::wanted(&object(extra_args)).unwrap().flags;
+            let flags = wanted_settings(&object(extra_args)).unwrap().flags;
             assert!(flags.keys().eq(["initial-cluster-state"]), "{flags:?}");
         }
     }
@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn config_map_is_updated_only_if_it_is_known_to_differ() {
         let config = quota();
-        let current = LocalEtcd::wanted(&config).unwrap().digest();
+        let current = wanted_settings(&config).unwrap().digest();
         for (recorded, steps) in [(None, 0), (Some(current), 0), (Some("other".to_owned()), 2)] {
             let prior = attrs::with(&config, [Stacked::kubeadm_member_settings(recorded)]);
             let case = crate::testing::PlanCase::of(&config).prior(&prior);

@@ -16,7 +16,6 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::api_client;
 use super::binaries::Binary;
 use super::component::Component;
 use super::encryption::hazard::Hazard;
@@ -26,6 +25,7 @@ use super::programs::{self, Programs};
 use crate::host::startup::{self, Obstacle, Prevents, StartNeed};
 use crate::kube::container::Container;
 use crate::kube::flag_files;
+use crate::kubeadm::request::{self, NodeRequest};
 
 /// The summary of the finding and of the refusals.
 pub const SUMMARY: &str = "Kubernetes component could not start again";
@@ -40,6 +40,10 @@ pub struct Stop {
     pub(super) is_reboot: bool,
     /// What changes before the programs start again.
     pub(super) change: Option<Change>,
+}
+
+impl NodeRequest for Stop {
+    const NAME: &str = "Startup";
 }
 
 /// The part of a node's change that decides whether its programs start.
@@ -89,7 +93,7 @@ impl Stop {
 
     /// Returns the query whose reply [`Unstartable::of`] decodes.
     pub fn ask(self, host: &Host) -> Ask {
-        api_client::startup(host, self)
+        request::ask(host, &self)
     }
 
     pub(super) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {

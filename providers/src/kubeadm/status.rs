@@ -19,8 +19,9 @@ use super::health::{
     self, CONTROLLER_MANAGER_CONF, NodeHealth, NodeState, Part, Parts, Purpose, Verdict,
 };
 use super::node::{self, KUBELET_CONF, MANIFEST};
-use super::{api_client, join, recovery};
+use super::{join, recovery};
 use crate::attrs;
+use crate::kubeadm::request;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
@@ -287,7 +288,7 @@ impl Node {
             Some(Reply::File(file)) => file.content.as_deref().map(String::from_utf8_lossy),
             _ => None,
         };
-        let observed = patient.ask(host, vec![api_client::health(host, purpose).query]).await?;
+        let observed = patient.ask(host, vec![request::ask(host, &purpose).query]).await?;
         let health = observed.first().and_then(NodeHealth::of).unwrap_or_default();
         let api_server = match &health.api_server {
             _ if !self.is_control_plane => None,

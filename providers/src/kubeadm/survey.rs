@@ -9,6 +9,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use super::api_client::Client;
 use super::declared::release_of;
 use super::keys::{CA, Keys, PKI};
 use super::node::{self, INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
@@ -17,6 +18,27 @@ use crate::kube::encryption::{self, Encryption, Mount};
 use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::Settings;
 use crate::kube::pod::flag_in;
+use crate::kubeadm::request::NodeRequest;
+
+/// Asks for the keys of a host, the files at these paths, and the settings of its cluster. See
+/// [`NodeReply::of`].
+#[derive(Serialize, Deserialize)]
+pub(super) struct CaptureRequest(pub Vec<String>);
+
+impl NodeRequest for CaptureRequest {
+    const NAME: &str = "Keys";
+}
+
+impl CaptureRequest {
+    pub async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        // A host without a usable API server may still have keys.
+        let settings = match Client::of(caller).await? {
+            Ok(client) => client.settings().await,
+            Err(_) => None,
+        };
+        NodeReply::read(caller, &self.0, settings).await
+    }
+}
 
 /// What one host has. It contains keys, so only its [`Summary`] may reach a plan.
 #[derive(Serialize, Deserialize)]

@@ -14,8 +14,6 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
 use serde_json::{Map, Value as Json, json};
 
-pub use self::files::AdoptedFile;
-pub use self::nodes::AdoptedNode;
 use self::settings::Draft;
 use super::api_client::{self, Route};
 use super::component::Component;
@@ -23,6 +21,11 @@ use super::node::{self, KUBELET_CONFIG};
 use super::node_config::inspection::Inspection;
 use super::survey::{NodeReply, Verdict};
 use crate::kube::pod::{flag_in, is_stacked};
+use crate::kubeadm::request;
+use crate::kubeadm::survey::CaptureRequest;
+
+pub use self::files::AdoptedFile;
+pub use self::nodes::AdoptedNode;
 
 /// What a cluster whose endpoint is the address of its only node needs for a second one.
 pub const SECOND_NODE: &str = "A second node adds availability only with an endpoint that outlives \
@@ -210,8 +213,12 @@ async fn check_keys(
 ) -> Result<(), String> {
     let mut observed = BTreeMap::new();
     for node in nodes {
-        let replies =
-            look.ask(&node.host, vec![api_client::keys(&node.host, captured).query]).await;
+        let replies = look
+            .ask(
+                &node.host,
+                vec![request::ask(&node.host, &CaptureRequest(captured.to_vec())).query],
+            )
+            .await;
         let reply = replies.ok().and_then(|replies| NodeReply::of(replies.first()?));
         let reply = reply.ok_or_else(|| format!("{}: its keys could not be read", node.name))?;
         observed.insert(node.name.clone(), reply.observed());

@@ -23,7 +23,7 @@ use crate::kubeadm::encryption::rules::{ManagedKeys, Objection, Reason, Situatio
 use crate::kubeadm::encryption::source::Source;
 use crate::kubeadm::encryption::usage::UsedKey;
 use crate::kubeadm::encryption::{Key, Layout, refusals};
-use crate::kubeadm::{api_client, node};
+use crate::kubeadm::{node, request};
 
 /// The condition of the step of [`read_unsealed_keys`].
 pub(super) const KEYS_ARE_READ: &str = "keys are read";
@@ -93,7 +93,7 @@ pub(super) fn look(object: &Value) -> Vec<Ask> {
     let queried = EncryptionAttrs::of(object).queried_keys();
     let queried = queried.unwrap_or_else(|| request(object, object));
     let nodes = real_nodes(object).into_values();
-    nodes.map(|node| api_client::encryption(&node.host, queried.clone())).collect()
+    nodes.map(|node| request::ask(&node.host, &queried)).collect()
 }
 
 /// Adds the replies to [`look`] to an object.
@@ -249,7 +249,7 @@ fn read_unsealed_keys(
             continue;
         };
         if layout.keys().any(|key| keys.sealed.has(key) && !is_at_hand(key)) {
-            asks.push(api_client::encryption(&node.host, KeysRequest::WITHOUT_SCAN));
+            asks.push(request::ask(&node.host, &KeysRequest::WITHOUT_SCAN));
         }
     }
     let host = asks.first()?.host.clone();

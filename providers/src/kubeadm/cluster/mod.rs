@@ -39,13 +39,15 @@ use super::node::{self, Options};
 use super::node_config::{acceptance, upgrade};
 use super::readiness::NewNode;
 use super::registration::Registration;
+use super::restart;
 use super::survey::{self, NodeReply, ObservedNode, Summary, Verdict};
 use super::turn::NodeHost;
-use super::{api_client, restart};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::host::steps;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
+use crate::kubeadm::request;
+use crate::kubeadm::survey::CaptureRequest;
 use crate::{attrs, import_id};
 
 pub(super) use self::plan::blocked;
@@ -151,7 +153,9 @@ impl Resource for KubeadmCluster {
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let files = ControlPlaneAttrs::of(attrs).queried_files();
         let files = files.unwrap_or_else(|| captured_files(attrs));
-        let keys = real_nodes(attrs).into_values().map(|node| api_client::keys(&node.host, &files));
+        let keys = real_nodes(attrs)
+            .into_values()
+            .map(|node| request::ask(&node.host, &CaptureRequest(files.to_vec())));
         keys.chain(encryption::look(attrs)).collect()
     }
 
@@ -416,7 +420,7 @@ pub(super) fn node_hosts(object: &Value) -> Vec<NodeHost> {
 }
 
 /// Leaves out the nodes on missing hosts. Returns `None` if any other reply is not one to
-/// [`api_client::keys`].
+/// a [`CaptureRequest`].
 fn observe(
     names: impl Iterator<Item = String>,
     replies: &[Reply],

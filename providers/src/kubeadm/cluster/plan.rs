@@ -31,8 +31,8 @@ use crate::kubeadm::node::{self, INIT_CONFIG, Options};
 use crate::kubeadm::node_config::acceptance;
 use crate::kubeadm::node_config::upgrade::is_behind;
 use crate::kubeadm::readiness::NewNode;
-use crate::kubeadm::survey::{self, ObservedNode, Summary, Verdict};
-use crate::kubeadm::{api_client, binaries, restart};
+use crate::kubeadm::survey::{self, CaptureRequest, ObservedNode, Summary, Verdict};
+use crate::kubeadm::{binaries, request, restart};
 
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
@@ -452,7 +452,10 @@ impl Case<'_> {
     fn capture(&self, hosts: &[&Host], planned: &mut Planned) {
         if let Some(first) = hosts.first() {
             let files = super::captured_files(self.request.proposed);
-            let asks = hosts.iter().map(|host| api_client::keys(host, &files)).collect();
+            let asks = hosts
+                .iter()
+                .map(|host| request::ask(host, &CaptureRequest(files.to_vec())))
+                .collect();
             let what = "the nodes return the same keys and settings";
             planned.steps.push(steps::wait(first, what, asks, CAPTURE_TIMEOUT));
         }

@@ -18,6 +18,7 @@ use crate::kube::taint::TaintChange;
 use crate::kubeadm::api_client::{self, Client, Route, response_body};
 use crate::kubeadm::health::{object_in, why_unusable};
 use crate::kubeadm::paging;
+use crate::kubeadm::request::NodeRequest;
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/pods";
@@ -35,6 +36,10 @@ pub(in crate::kubeadm) enum NodeQuery {
     PodsOn(String),
 }
 
+impl NodeRequest for NodeQuery {
+    const NAME: &str = "Nodes";
+}
+
 /// A change of the node with this name. It succeeds if there is no such node.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum NodeEdit {
@@ -48,6 +53,10 @@ pub enum NodeEdit {
     Taint(String, TaintChange),
     /// Adds what kubeadm adds when it joins.
     Mark(String, NodeMarks),
+}
+
+impl NodeRequest for NodeEdit {
+    const NAME: &str = "ChangeNode";
 }
 
 impl NodeQuery {

@@ -13,7 +13,7 @@ use quorate_engine::advice::help;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, NodeEffect, Op, Reply, Retry, Step};
 
-use super::api_client;
+use crate::kubeadm::request;
 
 pub use self::api::NodeEdit;
 pub(super) use self::api::{NodeQuery, decode};
@@ -28,13 +28,13 @@ const DRAINED: &str = "drained";
 pub(super) fn step(via: &Host, name: &str) -> Step {
     let evict = format!("cordon {name} and evict its pods");
     let retry = Retry {
-        call: api_client::change_node(NodeEdit::Drain(name.to_owned()), evict),
-        undo: api_client::change_node(NodeEdit::GiveUp(name.to_owned()), "uncordon it".into()),
+        call: request::call(&NodeEdit::Drain(name.to_owned()), evict),
+        undo: request::call(&NodeEdit::GiveUp(name.to_owned()), "uncordon it".into()),
     };
     let wait = Op::Await {
         condition: DRAINED.into(),
         what: "it is drained".to_owned(),
-        asks: vec![api_client::query_nodes(via, NodeQuery::PodsOn(name.to_owned()))],
+        asks: vec![request::ask(via, &NodeQuery::PodsOn(name.to_owned()))],
         progress: Vec::new(),
         limit: LIMIT,
         retry: Some(Box::new(retry)),
@@ -45,7 +45,7 @@ pub(super) fn step(via: &Host, name: &str) -> Step {
 /// Returns the step that ends a drain of this run or an earlier one.
 pub(super) fn uncordon(via: &Host, name: &str) -> Step {
     let what = format!("uncordon {name} if Quorate cordoned it");
-    Step::on(via, api_client::change_node(NodeEdit::Uncordon(name.to_owned()), what))
+    Step::on(via, request::call(&NodeEdit::Uncordon(name.to_owned()), what))
 }
 
 /// Evaluates a drain. Returns `None` for other steps.

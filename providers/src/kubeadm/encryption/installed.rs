@@ -10,12 +10,13 @@ use serde_json::{Value as Json, json};
 
 use super::keyring::Keyring;
 use super::layout::{Layout, SECRETS};
-use super::usage::{self, Usage};
+use super::usage::{self, Usage, UsageRequest};
 use crate::attrs::typed::stored_as_json;
 use crate::kube::container::Container;
 use crate::kube::encryption::{self, Encryption};
 use crate::kube::flag_files;
 use crate::kubeadm::node::{self, API_SERVER, MANIFEST, STOPPED};
+use crate::kubeadm::request::{self, NodeRequest};
 use crate::kubeadm::{api_client, backup, programs};
 
 /// An API server's manifest, and the encryption configuration that it names.
@@ -139,6 +140,10 @@ pub(in crate::kubeadm) struct KeysRequest {
     pub resources: BTreeSet<String>,
 }
 
+impl NodeRequest for KeysRequest {
+    const NAME: &str = "Encryption";
+}
+
 stored_as_json!(KeysRequest);
 
 /// What a host with an API server replies. Only `node` may reach a plan.
@@ -191,7 +196,7 @@ impl KeysRequest {
             let mut resources = self.resources.clone();
             resources.insert(SECRETS.to_owned());
             resources.extend(layout.iter().flat_map(Layout::resources).cloned());
-            let query = api_client::key_usage(&caller.host, resources).query;
+            let query = request::ask(&caller.host, &UsageRequest(resources)).query;
             usage = Some(usage::decode(&caller.answer(&query).await?));
         }
         Ok(NodeKeys {

@@ -14,6 +14,7 @@ use super::layout::{Key, is_wildcard};
 use crate::etcd_api::Credentials;
 use crate::etcd_api::client::Session;
 use crate::kube::container::Container;
+use crate::kubeadm::request::NodeRequest;
 
 /// The resources that are not stored under their own name.
 /// (kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go)
@@ -36,12 +37,23 @@ pub(in crate::kubeadm) struct UsedKey {
 /// The keys in use, or why they are not known.
 pub(in crate::kubeadm) type Usage = Result<Vec<UsedKey>, String>;
 
+/// Asks for the keys with which these resources are stored in etcd.
+#[derive(Serialize, Deserialize)]
+pub(in crate::kubeadm) struct UsageRequest(pub BTreeSet<String>);
+
+impl NodeRequest for UsageRequest {
+    const NAME: &str = "KeyUsage";
+}
+
+impl UsageRequest {
+    pub async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        read_usage(caller, &self.0).await
+    }
+}
+
 /// Reads all values of the `resources`, with the endpoints and the certificate of the host's API
 /// server. The reply is a [`Usage`].
-pub(in crate::kubeadm) async fn answer(
-    caller: &Caller,
-    resources: &BTreeSet<String>,
-) -> Result<Reply, WorldError> {
+async fn read_usage(caller: &Caller, resources: &BTreeSet<String>) -> Result<Reply, WorldError> {
     let usage = match InstalledFile::read(caller).await? {
         Some(file) => scan(caller, &file, resources).await,
         None => Err("the node has no API server".to_owned()),

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::{NodeHealth, Parts, Purpose};
-use crate::kubeadm::api_client;
+use crate::kubeadm::request;
 
 /// The kubelet's longest back-off of five minutes, and the time to start. A leader exits whenever
 /// its node's API server restarts, so a few good changes in a row bring it to that back-off.
@@ -34,7 +34,7 @@ pub fn until_works(host: &Host, excused: &Parts) -> Step {
     let wait = Op::Await {
         condition: json!(Awaited::KubernetesWorks { excused: excused.clone() }),
         what: "Kubernetes works on the node".to_owned(),
-        asks: vec![api_client::health(host, Purpose::Gate)],
+        asks: vec![request::ask(host, &Purpose::Gate)],
         progress: Vec::new(),
         limit: LIMIT,
         retry: None,

@@ -25,7 +25,9 @@ use time::format_description::well_known::Rfc3339;
 
 use super::api_client;
 use super::component::Component;
+use super::declared::ANONYMOUS_PROBES;
 use super::node::ADMIN_CONF;
+use crate::kubeadm::request;
 
 pub(super) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, explain_node, observe};
 pub(super) use self::state::NodeSigns;
@@ -178,11 +180,7 @@ impl Cause {
     /// Returns what to do about it.
     pub fn advice(self) -> &'static str {
         match self {
-            Cause::ProbeRejected => {
-                "The kubelet's probes need anonymous access to /livez and /readyz. Since \
-                 Kubernetes 1.32, `anonymous.conditions` in the file of `authentication-config` \
-                 can allow only those, in place of `anonymous-auth=false`."
-            }
+            Cause::ProbeRejected => ANONYMOUS_PROBES,
             Cause::ExitsAsLeader => {
                 "Correct what its log names. A node on standby can have the same fault, which \
                  shows only once that node is elected."
@@ -243,7 +241,7 @@ pub struct NodeHealth {
 
 /// Observes a node. See [`NodeHealth::of`].
 pub fn ask(host: &Host) -> Ask {
-    api_client::health(host, Purpose::OneNode)
+    request::ask(host, &Purpose::OneNode)
 }
 
 impl NodeHealth {

@@ -8,6 +8,7 @@ use quorate_engine::world::{Connection, Host, Look, Query, Reply, Runs, WorldErr
 use quorate_transport::http::Endpoint;
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use super::leases::{self, Lease};
 use super::nodes::NodeObject;
@@ -23,6 +24,7 @@ use crate::kubeadm::component::Component;
 use crate::kubeadm::kubeconfig::Kubeconfig;
 use crate::kubeadm::node::{ADMIN_CONF, DIR, INIT_CONFIG, KUBELET, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubeadm::programs;
+use crate::kubeadm::request::NodeRequest;
 use crate::tls::Certificate;
 
 /// A file that marks a control plane node, even while its manifests are moved away.
@@ -48,6 +50,18 @@ pub(in crate::kubeadm) enum Purpose {
     OneNode,
     /// A gate. Processes have just restarted, so what the API says may be about their predecessors.
     Gate,
+}
+
+impl NodeRequest for Purpose {
+    const NAME: &str = "Health";
+}
+
+impl Purpose {
+    /// Observes the host. See [`NodeHealth::of`].
+    pub async fn answer(self, caller: &Caller) -> Result<Reply, WorldError> {
+        let health = observe(caller, self).await?;
+        Ok(Reply::Message(json!(health).to_string().as_bytes().into()))
+    }
 }
 
 /// A host, with what its files say.

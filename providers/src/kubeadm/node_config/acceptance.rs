@@ -10,8 +10,8 @@ use quorate_engine::world::{Host, Op, Reply, Step};
 use super::drift::why_not_generated;
 use super::effect::Effect;
 use super::reading::{Reading, ReadingRequest, Versions};
-use crate::kubeadm::api_client;
 use crate::kubeadm::declared::Declared;
+use crate::kubeadm::request;
 
 /// The condition of the [`gate`].
 pub(in crate::kubeadm) const CONDITION: &str = "settings accepted";
@@ -24,7 +24,7 @@ pub(in crate::kubeadm) fn gate(host: &Host, name: &str, declared: &Declared) -> 
     let wait = Op::Await {
         condition: CONDITION.into(),
         what: "kubeadm accepts the settings".to_owned(),
-        asks: vec![api_client::node_config(host, request)],
+        asks: vec![request::ask(host, &request)],
         progress: Vec::new(),
         limit: LIMIT,
         retry: None,

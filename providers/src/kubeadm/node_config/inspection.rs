@@ -7,10 +7,10 @@ use super::reading::{Documents, Reading, ReadingRequest, Versions};
 use crate::kube::container::Container;
 use crate::kube::fields::Fields;
 use crate::kube::kubeadm_config::Settings;
-use crate::kubeadm::api_client;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::Declared;
 use crate::kubeadm::encryption::Layout;
+use crate::kubeadm::request;
 
 /// What a node has, and what its kubeadm generates from some settings.
 pub(in crate::kubeadm) struct Inspection {
@@ -36,7 +36,7 @@ impl Inspection {
             address: address.map(str::to_owned),
             settings: Some(Versions { recorded: declared.clone(), wanted: declared.clone() }),
         };
-        let query = api_client::node_config(host, request()).query;
+        let query = request::ask(host, &request()).query;
         let replies = look.ask(host, vec![query]).await;
         let replies =
             replies.map_err(|error| format!("it cannot be reached ({})", error.detail))?;

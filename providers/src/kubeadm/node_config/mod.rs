@@ -36,14 +36,14 @@ use quorate_engine::world::{Ask, Reply, Step};
 
 use self::drift::Drift;
 use self::effect::Effect;
-use self::reading::Reading;
+use self::reading::{Reading, Versions};
 use self::upgrade::progress::Progress;
-use super::api_client;
 use super::declared::{Declared, DeclaredAttrs};
 use super::encryption::Layout;
 use super::health::{NodeSigns, NodeState, Part, Parts};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes, record};
+use crate::kubeadm::request;
 use crate::{attrs, import_id, rules};
 
 pub(super) use self::drift::is_zero_value;
@@ -239,13 +239,13 @@ impl Resource for KubeadmNode {
         if host.is_dir() {
             return Vec::new();
         }
-        let request = ReadingRequest::of(attrs);
-        request.map(|request| api_client::node_config(&host, request)).into_iter().collect()
+        let request = refresh_request(attrs);
+        request.map(|request| request::ask(&host, &request)).into_iter().collect()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let unchanged = attrs::with(attrs, [NodeAttrs::queried(None)]);
-        let Some(request) = ReadingRequest::of(attrs) else { return Seen::Present(unchanged) };
+        let Some(request) = refresh_request(attrs) else { return Seen::Present(unchanged) };
         let Some(reading) = replies.first().and_then(Reading::of) else {
             return Seen::Present(unchanged);
         };
@@ -314,4 +314,14 @@ impl Resource for KubeadmNode {
         };
         attrs::with(&after, [NodeAttrs::running(reading.running())])
     }
+}
+
+/// Returns the request that refreshes an object, or `None` if a part of it is unknown.
+fn refresh_request(object: &Value) -> Option<ReadingRequest> {
+    let node = NodeAttrs::of(object);
+    let recorded = Declared::known(object).ok()?;
+    let configured = node.queried().and_then(|json| serde_json::from_str(&json).ok());
+    let wanted = configured.unwrap_or_else(|| recorded.clone());
+    let settings = Some(Versions { recorded, wanted });
+    Some(ReadingRequest { name: node.node_name()?, address: node.address(), settings })
 }

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::value::Value;
 use quorate_engine::world::{Query, Reply, WantContent, WorldError};
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
@@ -15,7 +14,7 @@ use super::installation::{self, Digests};
 use super::other_pods::{self, OtherPods};
 use super::upgrade::addons;
 use super::upgrade::progress::Progress;
-use super::{NodeAttrs, Running, waits};
+use super::{Running, waits};
 use crate::kube::container::Container;
 use crate::kube::encryption;
 use crate::kube::fields::{self, Fields};
@@ -23,7 +22,6 @@ use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube::release::CERTIFICATES_DIR;
 use crate::kubeadm::api_client;
-
 use crate::kubeadm::certificates::{self, Renewal};
 use crate::kubeadm::component::Component;
 use crate::kubeadm::declared::{Declared, Inherited, release_of, reported_version};
@@ -33,6 +31,7 @@ use crate::kubeadm::in_effect::{self, Expected, Outdated, Programs};
 use crate::kubeadm::keys::CA_KEY;
 use crate::kubeadm::node::{self, INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubeadm::programs::ask;
+use crate::kubeadm::request::NodeRequest;
 
 /// The name of the kubelet among the programs of a node.
 pub(super) const KUBELET: &str = "kubelet";
@@ -54,6 +53,10 @@ pub(in crate::kubeadm) struct ReadingRequest {
     pub(super) address: Option<String>,
     /// `None` to read only what [`Reading::running`] needs.
     pub(super) settings: Option<Versions<Declared>>,
+}
+
+impl NodeRequest for ReadingRequest {
+    const NAME: &str = "NodeConfig";
 }
 
 /// Something as the state has it and as the configuration wants it. The two are equal for a new
@@ -124,16 +127,6 @@ pub(in crate::kubeadm) struct NextFiles {
 }
 
 impl ReadingRequest {
-    /// Returns the request that refreshes an object, or `None` if a part of it is unknown.
-    pub(super) fn of(object: &Value) -> Option<ReadingRequest> {
-        let node = NodeAttrs::of(object);
-        let recorded = Declared::known(object).ok()?;
-        let configured = node.queried().and_then(|json| serde_json::from_str(&json).ok());
-        let wanted = configured.unwrap_or_else(|| recorded.clone());
-        let settings = Some(Versions { recorded, wanted });
-        Some(ReadingRequest { name: node.node_name()?, address: node.address(), settings })
-    }
-
     /// See [`Declared::managed_encryption_file`].
     pub(in crate::kubeadm) fn managed_encryption_file(&self) -> Option<String> {
         self.settings.as_ref()?.wanted.managed_encryption_file()

@@ -15,7 +15,7 @@ use crate::kube::fields::Fields;
 use crate::kubeadm::component::Component;
 use crate::kubeadm::health::probes::{kubelet_url, local_socket};
 use crate::kubeadm::node::{self, KUBELET, KUBELET_CONF};
-use crate::kubeadm::{api_client, restart};
+use crate::kubeadm::{api_client, request, restart};
 use crate::kubelet::failure_log;
 
 /// The timeout for a component. The old process alone has a grace period of 30 seconds.
@@ -79,7 +79,7 @@ pub(super) fn read_again(node: &NodeAttrs) -> Step {
         address: node.address.clone(),
         settings: None,
     };
-    let asks = vec![api_client::node_config(&node.host, request)];
+    let asks = vec![request::ask(&node.host, &request)];
     wait(&node.host, Awaited::Read, "the node's files are read".to_owned(), asks, SHORT_LIMIT)
 }
 

@@ -22,8 +22,8 @@ use crate::attrs::typed::Names;
 use crate::host::steps;
 use crate::kube::fields;
 use crate::kube::taint::{Taint, TaintChange};
-use crate::kubeadm::api_client;
 use crate::kubeadm::drain::NodeEdit;
+use crate::kubeadm::request;
 use crate::kubeadm::turn::NodeHost;
 
 /// Where kubeadm writes the kubelet's flags.
@@ -60,7 +60,7 @@ impl Registered<'_> {
                 planned.warnings.push(takes_no_pods(&self.node.name));
             }
             let change = NodeEdit::Taint(self.node.name.clone(), change);
-            planned.steps.push(Step::on(via, api_client::change_node(change, what)));
+            planned.steps.push(Step::on(via, request::call(&change, what)));
         }
         Ok(())
     }

@@ -18,9 +18,9 @@ use crate::kubeadm::api_client::{self, Route};
 use crate::kubeadm::drain::NodeEdit;
 use crate::kubeadm::health::{object_in, why_unusable};
 use crate::kubeadm::node::{KUBELET, KUBELET_CONF, runs};
-use crate::kubeadm::restart;
 use crate::kubeadm::startup::{self, Stop};
 use crate::kubeadm::turn::NodeHost;
+use crate::kubeadm::{request, restart};
 
 const REGISTERED: &str = "the kubelet has registered its node";
 const LIMIT: Duration = Duration::from_secs(120);
@@ -64,7 +64,7 @@ impl Registered<'_> {
             retry: None,
         };
         let mark = NodeEdit::Mark(name.clone(), self.marks());
-        let mark = api_client::change_node(mark, format!("give {name} its role and its taints"));
+        let mark = request::call(&mark, format!("give {name} its role and its taints"));
         planned.steps.extend([
             restart::until_ready(via),
             startup::gate(host, Stop::kubelet()),

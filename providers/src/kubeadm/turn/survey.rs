@@ -8,10 +8,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::kube::taint::CONTROL_PLANE_TAINT;
-use crate::kubeadm::api_client;
 use crate::kubeadm::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::drain::{self, NodeQuery, Pods};
 use crate::kubeadm::health::{self, NodeHealth, NodeState, Parts, Readiness};
+use crate::kubeadm::request;
 use crate::kubeadm::status::Kubernetes;
 
 /// A node, and where it runs.
@@ -245,6 +245,6 @@ async fn observe(look: &dyn Look, host: &Host) -> Option<NodeHealth> {
 }
 
 async fn ask<T: DeserializeOwned>(look: &dyn Look, via: &Host, query: NodeQuery) -> Option<T> {
-    let replies = look.ask(via, vec![api_client::query_nodes(via, query).query]).await.ok()?;
+    let replies = look.ask(via, vec![request::ask(via, &query).query]).await.ok()?;
     drain::decode(replies.first()).ok()
 }

@@ -1,0 +1,71 @@
+//! Passes each [request](super::request) to the code that answers it.
+
+use quorate_engine::world::{Reply, WorldError};
+use quorate_transport::services::Caller;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value as Json;
+
+use super::api_client::ClientCall;
+use super::drain::{NodeEdit, NodeQuery};
+use super::encryption::installed::KeysRequest;
+use super::encryption::usage::UsageRequest;
+use super::health::Purpose;
+use super::in_effect::Expected;
+use super::manifest_edit::ManifestEdit;
+use super::node_config::ReadingRequest;
+use super::request::NodeRequest;
+use super::startup::Stop;
+use super::survey::CaptureRequest;
+
+/// A request to a Kubernetes node, or to the API server on it.
+#[derive(Debug, Deserialize)]
+pub struct ApiServerCall {
+    api_server: Json,
+}
+
+impl ApiServerCall {
+    /// Answers a query.
+    pub(crate) async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        if let Some(request) = self.of_kind::<Purpose>() {
+            Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<ReadingRequest>() {
+            Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<CaptureRequest>() {
+            request.answer(caller).await
+        } else if let Some(request) = self.of_kind::<KeysRequest>() {
+            request.answer(caller).await
+        } else if let Some(request) = self.of_kind::<UsageRequest>() {
+            Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<Stop>() {
+            request.answer(caller).await
+        } else if let Some(request) = self.of_kind::<Expected>() {
+            request.answer(caller).await
+        } else if let Some(request) = self.of_kind::<NodeQuery>() {
+            Ok(request.answer(caller).await)
+        } else {
+            self.client_call(caller)?.ask(caller).await
+        }
+    }
+
+    /// Runs a step.
+    pub(crate) async fn change(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        if let Some(edit) = self.of_kind::<NodeEdit>() {
+            edit.run(caller).await
+        } else if let Some(edit) = self.of_kind::<ManifestEdit>() {
+            edit.run(caller).await
+        } else {
+            self.client_call(caller)?.change(caller).await
+        }
+    }
+
+    fn of_kind<R: NodeRequest + DeserializeOwned>(&self) -> Option<R> {
+        R::deserialize(self.api_server.get(R::NAME)?).ok()
+    }
+
+    /// The error does not quote the request, which can contain settings that are secret.
+    fn client_call(&self, caller: &Caller) -> Result<ClientCall, WorldError> {
+        ClientCall::deserialize(&self.api_server)
+            .map_err(|_| caller.unknown("a request to a Kubernetes node is malformed"))
+    }
+}
