@@ -38,8 +38,8 @@ use quorate_providers::etcd_api::{
 };
 use quorate_providers::kube::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
-use quorate_providers::kubeadm::drain::NodeEdit;
-use quorate_providers::kubeadm::encryption::Key;
+use quorate_providers::kubeadm::api::drain::NodeEdit;
+use quorate_providers::kubeadm::spec::encryption_config::layout::Key;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::fake::{Fakes, ServiceSimulator, World};

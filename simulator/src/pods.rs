@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::world::{Requirement, StartRequirement};
-use quorate_providers::kubeadm::drain::NodeEdit;
+use quorate_providers::kubeadm::api::drain::NodeEdit;
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 

@@ -2,7 +2,7 @@
 
 use quorate_engine::world::{EffectRequirement, Query, Reply, Requirement};
 use quorate_providers::kube::encryption::{Encryption, mount_in};
-use quorate_providers::kubeadm::encryption::{Key, Layout};
+use quorate_providers::kubeadm::spec::encryption_config::layout::{Key, Layout};
 use quorate_transport::fake::World;
 use serde_json::json;
 

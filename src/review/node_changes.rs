@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
-use quorate_providers::kubeadm::{CLUSTER, recovery};
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::resource::cluster;
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
@@ -139,7 +140,7 @@ fn as_sentence(note: &str) -> String {
 /// Returns true for a cluster on whose nodes Quorate runs kubeadm. Of others, it only has the keys.
 fn is_managed_cluster(object: &PlannedObject) -> bool {
     let attributes = object.change.after().or(object.change.before());
-    &*object.addr.block.kind == CLUSTER && attributes.is_some_and(recovery::is_managed)
+    &*object.addr.block.kind == CLUSTER && attributes.is_some_and(cluster::is_managed)
 }
 
 /// Describes the nodes that are added, replaced or removed.

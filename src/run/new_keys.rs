@@ -8,6 +8,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::state::{LockedState, Origin, State};
+use quorate_providers::kubeadm::resource::cluster;
 use quorate_providers::kubeadm::{self, recovery};
 use quorate_providers::pki::RenewalWindow;
 use serde_json::Value as Json;
@@ -95,7 +96,7 @@ pub fn print_next_steps(
         let stored = locked.state().objects.get(addr);
         let cluster = stored.and_then(|stored| stored.value(addr, &quorate_operations::registry()));
         let is_new = !has_imported_nodes(locked.state());
-        if let Some(cluster) = cluster.filter(|cluster| is_new && recovery::is_managed(cluster)) {
+        if let Some(cluster) = cluster.filter(|cluster| is_new && cluster::is_managed(cluster)) {
             for line in cni::advice(recovery::pod_subnet(&cluster).as_deref()) {
                 page.line(line)?;
             }

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
-use quorate_providers::kubeadm::health::{NodeState, Part};
-use quorate_providers::kubeadm::status::{Kubernetes, Node, Readiness};
+use quorate_providers::kubeadm::observe::health::{NodeState, Part, Readiness};
+use quorate_providers::kubeadm::spec::certificates::{NodeCertificate, Renewal};
+use quorate_providers::kubeadm::status::{Kubernetes, Node};
 use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
@@ -192,7 +192,7 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
 #[cfg(test)]
 mod tests {
     use quorate_engine::world::Host;
-    use quorate_providers::kubeadm::health::nodes::NodeObject;
+    use quorate_providers::kubeadm::observe::health::nodes::NodeObject;
     use quorate_providers::kubeadm::status::NodeReport;
 
     use super::super::page::ViewOptions;

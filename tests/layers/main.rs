@@ -32,6 +32,13 @@ fn etcd_resources_import_only_lower_layers() {
 }
 
 #[test]
+fn kubernetes_modules_import_only_lower_layers() {
+    let layers = "spec commands api encryption observe turn resource status checks rollout safety \
+                  recovery adoption requests";
+    assert_layers("providers", &["kubeadm"], layers);
+}
+
+#[test]
 fn operations_import_only_earlier_ones() {
     let layers = "backup contents adopt health restore defrag rolling clients registry";
     assert_layers("operations", &[], layers);

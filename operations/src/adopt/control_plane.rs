@@ -12,6 +12,7 @@ use quorate_providers::kube::kubeadm_config::ExternalEtcd;
 use quorate_providers::kube::pod::{flag_in, is_stacked};
 use quorate_providers::kube::release::CERTIFICATES_DIR;
 use quorate_providers::kubeadm::adoption::{self, AdoptedNode, Reasons, RunningControlPlane};
+use quorate_providers::kubeadm::resource::cluster;
 
 use super::member::API_SERVER;
 use super::{Imports, RunningCluster, file, process, text};
@@ -214,7 +215,7 @@ impl AdoptedControlPlane {
                  the address of the only node. A rebuilt node needs that address too."
             );
             let warning = Diagnostic::warning("Cluster has no endpoint of its own", detail);
-            warnings.push(warning.help(adoption::SECOND_NODE));
+            warnings.push(warning.help(cluster::SECOND_NODE));
         }
         warnings
     }

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
-use quorate_providers::kubeadm::certificates::{NodeCertificate, Renewal};
-use quorate_providers::kubeadm::health::Part;
-use quorate_providers::kubeadm::status::{Kubernetes, Node, Readiness};
+use quorate_providers::kubeadm::observe::health::{Part, Readiness};
+use quorate_providers::kubeadm::spec::certificates::{NodeCertificate, Renewal};
+use quorate_providers::kubeadm::status::{Kubernetes, Node};
 use time::Duration;
 
 use super::diagnosis::{DAY, age};

@@ -13,7 +13,7 @@ use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
 use quorate_providers::kube::version::KubernetesVersion;
 use quorate_providers::kubeadm;
-use quorate_providers::kubeadm::readiness::{NewNode, NodeFacts, Provided};
+use quorate_providers::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided};
 
 const COMPACTION: &str = "auto-compaction-retention";
 

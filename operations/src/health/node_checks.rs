@@ -5,7 +5,7 @@
 
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
-use quorate_providers::kubeadm::health::{Part, Readiness, Verdict};
+use quorate_providers::kubeadm::observe::health::{Part, Readiness, Verdict};
 use quorate_providers::kubeadm::status::{Kubernetes, Node};
 
 use super::problem::Problem;

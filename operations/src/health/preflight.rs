@@ -19,8 +19,8 @@ use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::requirement::{Need, check, tools};
 use quorate_providers::host::{files, runtime};
 use quorate_providers::kube::release::DATA_DIR;
-use quorate_providers::kubeadm::binaries;
-use quorate_providers::kubeadm::upgrade_checks;
+use quorate_providers::kubeadm::checks::upgrade;
+use quorate_providers::kubeadm::commands::binaries;
 use quorate_transport::path::parent;
 
 use super::{kubeadm_reset, new_disks, new_nodes, stale_ca_keys};
@@ -114,7 +114,7 @@ pub(super) async fn of_plan(
     errors.extend(stale_keys);
     errors.extend(mixed_default_images(objects));
     errors.extend(kubeadm_reset::of_plan(objects));
-    errors.extend(upgrade_checks::preflight::check(look, objects).await);
+    errors.extend(upgrade::preflight::check(look, objects).await);
     errors
 }
 

@@ -4,8 +4,8 @@
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, join_all};
-use quorate_providers::kubeadm::in_effect::{self, Outdated};
-use quorate_providers::kubeadm::startup::{self, Stop};
+use quorate_providers::kubeadm::observe::in_effect::{self, Outdated};
+use quorate_providers::kubeadm::observe::startup::{self, Stop};
 use quorate_providers::kubeadm::status::{Kubernetes, Node};
 
 use super::problem::Problem;

@@ -12,7 +12,7 @@ use quorate_providers::etcd::spec::{data_dir, member};
 use quorate_providers::etcd::topology::exchange::in_one_round_trip;
 use quorate_providers::etcd::topology::observation::Observation;
 use quorate_providers::etcd::topology::startup::{self, Obstacle, Prevents, Repairs, StartNeed};
-use quorate_providers::kubeadm::startup as kubernetes;
+use quorate_providers::kubeadm::observe::startup as kubernetes;
 
 use super::preflight::is_member;
 use super::problem::Problem;

@@ -6,7 +6,8 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::host::routes;
-use quorate_providers::kubeadm::{CLUSTER, sets_up_node, subnets};
+use quorate_providers::kubeadm::checks::subnets;
+use quorate_providers::kubeadm::{CLUSTER, sets_up_node};
 
 /// Returns an error for a new cluster with an overlap, and a warning for one that exists.
 pub(super) async fn check(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {

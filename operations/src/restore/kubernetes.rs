@@ -9,7 +9,8 @@ use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
 use quorate_engine::world::Step;
 use quorate_providers::kubeadm::CLUSTER;
-use quorate_providers::kubeadm::recovery::{ObservedControlPlane, is_managed};
+use quorate_providers::kubeadm::recovery::ObservedControlPlane;
+use quorate_providers::kubeadm::resource::cluster::is_managed;
 
 use super::preparation::Preparation;
 use super::{ClusterToRestore, Operator, Restoring};

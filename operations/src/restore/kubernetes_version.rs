@@ -1,7 +1,7 @@
 //! Compares the Kubernetes version of a snapshot with that of the control planes.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_providers::kubeadm::upgrade_checks::restored_data;
+use quorate_providers::kubeadm::checks::upgrade::restored_data;
 
 use super::kubernetes::or_only_etcd;
 use super::{Operator, Restoring};

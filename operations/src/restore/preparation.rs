@@ -8,8 +8,8 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::attrs;
 use quorate_providers::etcd::topology::clients::is_member;
-use quorate_providers::kubeadm::readiness::prepares_node;
 use quorate_providers::kubeadm::recovery::is_known_not_to_be_node;
+use quorate_providers::kubeadm::resource::readiness::prepares_node;
 
 /// The objects that prepare the hosts of nodes.
 #[derive(Clone, Default)]

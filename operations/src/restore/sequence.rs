@@ -25,7 +25,7 @@ use quorate_engine::state::{LockedState, rfc3339};
 use quorate_engine::world::{Host, LocalFile, Step};
 use quorate_providers::etcd::runner::test_pod;
 use quorate_providers::etcd::topology::former_member::serving_beside;
-use quorate_providers::kubeadm::api_servers::{self, ApiServer};
+use quorate_providers::kubeadm::status::api_servers::{self, ApiServer};
 
 use super::members::remove_restore_files;
 use super::operator::{Operator, Origin, Preview, Proposal};

@@ -9,7 +9,7 @@ use quorate_engine::quorum::lineage::{ClusterRecord, Standing, UnfinishedRestore
 use quorate_engine::quorum::{ClusterId, MemberIds};
 use quorate_engine::state::Entry;
 use quorate_engine::world::{Step, join_all};
-use quorate_providers::kubeadm::api_servers::ApiServer;
+use quorate_providers::kubeadm::status::api_servers::ApiServer;
 
 use super::members::{remove_restore_files, set_data_aside, stop_member};
 use super::{

@@ -7,9 +7,11 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::etcd::ManagedCluster;
-use quorate_providers::kubeadm::api_servers::ApiServer;
+use quorate_providers::kubeadm::rollout::survey::{Nodes, Survey};
+use quorate_providers::kubeadm::rollout::turns::Rollout;
+use quorate_providers::kubeadm::spec::node_host::NodeHost;
 use quorate_providers::kubeadm::status::Kubernetes;
-use quorate_providers::kubeadm::turn::{NodeHost, Nodes, Rollout, Survey};
+use quorate_providers::kubeadm::status::api_servers::ApiServer;
 
 use super::plan::Candidate;
 use super::{Request, preflight, turn};

@@ -17,8 +17,8 @@ use quorate_providers::etcd::plan::membership::{compare_data, endpoints_from, un
 use quorate_providers::etcd::plan::recorded_restart::ListedObject;
 use quorate_providers::etcd::{KnownMember, ManagedCluster};
 use quorate_providers::etcd_api::membership::Change;
-use quorate_providers::kubeadm::api_servers;
 use quorate_providers::kubeadm::status::Kubernetes;
+use quorate_providers::kubeadm::status::api_servers;
 
 use super::machines::{Inventory, Machine};
 use super::planner::{Planner, Stage};

@@ -5,9 +5,11 @@ use quorate_engine::provider::machines::MachineAction;
 use quorate_engine::state::Checkpoint;
 use quorate_engine::world::{Host, Look, Step};
 use quorate_providers::etcd::wait;
-use quorate_providers::kubeadm::restart;
-use quorate_providers::kubeadm::startup::{self, Stop};
-use quorate_providers::kubeadm::turn::{Attempt, NodeHost, NodeTurn, Precedence, Rollout};
+use quorate_providers::kubeadm::observe::startup::{self, Stop};
+use quorate_providers::kubeadm::rollout::turns::{NodeTurn, Rollout};
+use quorate_providers::kubeadm::spec::node_host::NodeHost;
+use quorate_providers::kubeadm::turn::order::{Attempt, Precedence};
+use quorate_providers::kubeadm::turn::restart;
 
 use super::machines::Machine;
 use super::plan::{Candidate, rollout};

@@ -47,7 +47,7 @@ async fn check_turn(
     let mut refusal =
         found.map(|found| startup::refusal(&found.name, &turn.host, &found.obstacles));
     if refusal.is_none() && turn.disruption.is_some() {
-        let found = kubeadm::startup::check(look, &turn.host, stop_of(request)).await;
+        let found = kubeadm::observe::startup::check(look, &turn.host, stop_of(request)).await;
         refusal = found.map_err(|error| error.diagnostic())?;
         if let Some(refusal) = &mut refusal {
             refusal.detail += "\nNothing was changed.";

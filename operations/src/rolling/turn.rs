@@ -194,9 +194,8 @@ pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity:
 fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     match (condition[ENDED].as_str(), incarnation(replies)) {
-        (None, _) => {
-            kubeadm::turn::status(step, replies).unwrap_or_else(|| wait::awaited(step, replies))
-        }
+        (None, _) => kubeadm::rollout::turns::status(step, replies)
+            .unwrap_or_else(|| wait::awaited(step, replies)),
         (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
         (Some(_), Some(_)) if is_staying_up(replies) => WaitStatus::Failed(
             "the connection was lost while the command was sent, and the host is not shutting down"

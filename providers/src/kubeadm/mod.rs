@@ -1,59 +1,46 @@
-//! Resources that configure and run kubeadm.
+//! Kubernetes nodes that kubeadm sets up. The modules form layers, and each imports only from the
+//! rows above it:
+//!
+//! | Module | Contents |
+//! |---|---|
+//! | `spec` | What a node should have: settings, components, paths, keys and certificates |
+//! | `commands` | The steps that run kubeadm, install binaries and keep backups |
+//! | `api` | The client of the API server, and the drain |
+//! | `encryption` | The rules for the keys that encrypt Secrets |
+//! | `observe` | What a node has: its state, its health, its files and its drift |
+//! | `turn` | The change that a node gets, its place in the order, and the steps around it |
+//! | `resource` | The four resource types |
+//! | `status` | The reports of all nodes of a cluster |
+//! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
+//! | `rollout` | The turns of all nodes in a plan: upgrades, runtimes and removals |
+//! | `safety` | The verifier of a whole plan |
+//! | `recovery`, `adoption` | Restores and exports, and taking over a running control plane |
+//! | `requests` | Passes each request to the layer that answers it |
 
 pub mod adoption;
-mod api_client;
-pub mod api_servers;
-mod backup;
-pub mod binaries;
-mod ca_key;
-pub mod certificates;
-mod cluster;
-mod component;
-mod decision_table;
-mod declared;
-mod declared_file;
-pub mod drain;
-pub mod encryption;
-mod existing_nodes;
-mod external_etcd;
-pub mod health;
-pub mod in_effect;
-mod join;
-mod keys;
-mod kubeconfig;
-mod machines;
-mod manifest_edit;
-mod node;
-mod node_config;
-mod outage;
-mod paging;
-pub(crate) mod pending_repair;
-mod programs;
-pub mod readiness;
+pub mod api;
+pub mod checks;
+pub mod commands;
+mod encryption;
+pub mod observe;
 pub mod recovery;
-mod registration;
-mod request;
 mod requests;
-pub mod restart;
+pub mod resource;
+pub mod rollout;
 pub(crate) mod safety;
-mod stacked;
-pub mod startup;
+pub mod spec;
 pub mod status;
-pub mod subnets;
-mod survey;
 pub mod turn;
-pub(crate) mod untried_settings;
-pub mod upgrade_checks;
 
-pub use cluster::{KIND as CLUSTER, KubeadmCluster};
-pub use external_etcd::KubeadmExternalEtcd;
-pub(crate) use external_etcd::{UsedEtcd, switch_to_external_etcd};
-pub use join::KubeadmJoin;
-pub use machines::RollingMachines;
-pub use manifest_edit::ManifestEdit;
-pub use node::sets_up_node;
-pub(crate) use node::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};
-pub use node_config::KubeadmNode;
-pub(crate) use node_config::upgrade::starts_upgrade;
-pub use node_config::upgrade::upgrades_components;
-pub use requests::ApiServerCall;
+pub use self::commands::node::sets_up_node;
+pub use self::requests::ApiServerCall;
+pub use self::resource::cluster::{KIND as CLUSTER, KubeadmCluster};
+pub use self::resource::external_etcd::KubeadmExternalEtcd;
+pub(crate) use self::resource::external_etcd::{UsedEtcd, switch_to_external_etcd};
+pub use self::resource::join::KubeadmJoin;
+pub use self::resource::node_config::KubeadmNode;
+pub(crate) use self::resource::node_config::versions::starts_upgrade;
+pub use self::resource::node_config::versions::upgrades_components;
+pub use self::rollout::RollingMachines;
+pub(crate) use self::spec::paths::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};
+pub use self::turn::manifest_edit::ManifestEdit;

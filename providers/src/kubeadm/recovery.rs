@@ -11,24 +11,25 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, join_al
 use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
-use super::cluster::encryption::{EncryptionAttrs, known};
-use super::cluster::{self, Captured, ControlPlaneAttrs, real_nodes};
-use super::declared::{Declared, release_of};
-use super::declared_file::secret;
-use super::encryption::Key;
 use super::encryption::installed::{KeysReply, KeysRequest};
-use super::keys::{Capture, encryption_destination};
-use super::node::{self, ADMIN_CONF, KUBELET_CONF};
-use super::survey::{NodeReply, ObservedNode, Verdict};
 use crate::kube::encryption::Encryption;
 use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube::version::KubernetesVersion;
 use crate::kube::yaml;
-use crate::kubeadm::request;
-use crate::kubeadm::survey::CaptureRequest;
+use crate::kubeadm::api::request;
+use crate::kubeadm::commands::node;
+use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, ObservedNode, Verdict};
+use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, known};
+use crate::kubeadm::resource::cluster::{
+    self, Captured, ControlPlaneAttrs, is_managed, real_nodes,
+};
+use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::declared_file::secret;
+use crate::kubeadm::spec::encryption_config::layout::Key;
+use crate::kubeadm::spec::keys::{Capture, encryption_destination};
+use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF};
+use crate::kubeadm::spec::version::release_of;
 use crate::tls::bundle;
-
-pub use super::cluster::is_managed;
 
 /// Returns true if a host responds, and kubeadm has not set it up.
 pub async fn is_known_not_to_be_node(look: &dyn Look, host: &Host) -> bool {

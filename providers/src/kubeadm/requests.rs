@@ -1,4 +1,4 @@
-//! Passes each [request](super::request) to the code that answers it.
+//! Passes each [request](crate::kubeadm::api::request) to the code that answers it.
 
 use quorate_engine::world::{Reply, WorldError};
 use quorate_transport::services::Caller;
@@ -6,17 +6,17 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value as Json;
 
-use super::api_client::ClientCall;
-use super::drain::{NodeEdit, NodeQuery};
 use super::encryption::installed::KeysRequest;
 use super::encryption::usage::UsageRequest;
-use super::health::Purpose;
-use super::in_effect::Expected;
-use super::manifest_edit::ManifestEdit;
-use super::node_config::ReadingRequest;
-use super::request::NodeRequest;
-use super::startup::Stop;
-use super::survey::CaptureRequest;
+use crate::kubeadm::api::client::ClientCall;
+use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
+use crate::kubeadm::api::request::NodeRequest;
+use crate::kubeadm::observe::capture::CaptureRequest;
+use crate::kubeadm::observe::health::Purpose;
+use crate::kubeadm::observe::in_effect::Expected;
+use crate::kubeadm::observe::reading::ReadingRequest;
+use crate::kubeadm::observe::startup::Stop;
+use crate::kubeadm::turn::manifest_edit::ManifestEdit;
 
 /// A request to a Kubernetes node, or to the API server on it.
 #[derive(Debug, Deserialize)]

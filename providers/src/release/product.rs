@@ -5,7 +5,7 @@ use std::fmt;
 use super::{DEFAULT_KUBERNETES_VERSION, DEFAULT_VERSION};
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
 use crate::kube::version::KubernetesVersion;
-use crate::kubeadm::binaries::Binary;
+use crate::kubeadm::commands::binaries::Binary;
 
 /// A project whose releases Quorate installs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
-use quorate_providers::kubeadm::subnets::Subnets;
+use quorate_providers::kubeadm::checks::subnets::Subnets;
 use quorate_providers::modules::Runner;
 use quorate_providers::release::DEFAULT_VERSION;
 

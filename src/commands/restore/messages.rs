@@ -13,7 +13,7 @@ use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::backup::source::SnapshotSource;
 use quorate_operations::restore::{Origin, Preview, Proposal, Survey};
 use quorate_providers::etcd::KnownMember;
-use quorate_providers::kubeadm::api_servers::ApiServer;
+use quorate_providers::kubeadm::status::api_servers::ApiServer;
 
 use super::Terminal;
 use crate::process::context::Stop;

@@ -26,7 +26,7 @@ use quorate_providers::host::unit;
 use quorate_providers::kube::encryption::{self, Encryption};
 use quorate_providers::kube::pod::flag_in;
 use quorate_providers::kube::version::KubernetesVersion;
-use quorate_providers::kubeadm::api_servers::{self, ApiServer};
+use quorate_providers::kubeadm::status::api_servers::{self, ApiServer};
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_providers::tls::{KeyAlgorithm, PrivateKey};
 use quorate_transport::{Hosts, sh};

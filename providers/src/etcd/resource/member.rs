@@ -28,7 +28,7 @@ use crate::etcd::topology::{exchange, expected, probe, routes};
 use crate::etcd::{activity, files_only, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
-use crate::kubeadm::restart;
+use crate::kubeadm::turn::restart;
 use crate::kubelet::failure_log;
 use crate::{attrs, import_id, lint};
 

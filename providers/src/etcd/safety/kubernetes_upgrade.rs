@@ -14,7 +14,7 @@ use super::safeguards::lacks_snapshot_before_upgrade;
 use crate::attrs;
 use crate::etcd::runner;
 use crate::etcd::spec::version::{EtcdRelease, release_in};
-use crate::kubeadm::upgrade_checks::start::{UpgradeStart, check_rebuilds};
+use crate::kubeadm::checks::upgrade::start::{UpgradeStart, check_rebuilds};
 
 /// Returns an error for each control plane that must not get its declared version in this plan.
 pub(super) fn check<'p>(plan: &'p ScheduledPlan<'p>, models: &[Model<'p>]) -> Vec<Diagnostic> {

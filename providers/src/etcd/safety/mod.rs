@@ -35,8 +35,7 @@ use quorate_engine::quorum::ClusterCondition;
 pub use self::handshakes::PEER_NAME;
 use self::model::Model;
 pub use self::safeguards::safeguards;
-use crate::kubeadm::encryption::host_files;
-use crate::kubeadm::{pending_repair, untried_settings};
+use crate::kubeadm::safety::{encryption_files, pending_repair, untried_settings};
 
 /// Returns the violation of an invariant, if there is one.
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
@@ -75,6 +74,6 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
     findings.extend(kubernetes_upgrade::check(plan, &models));
     findings.extend(untried_settings::check(plan));
     findings.extend(pending_repair::check(plan));
-    findings.extend(host_files::check(plan));
+    findings.extend(encryption_files::check(plan));
     findings
 }

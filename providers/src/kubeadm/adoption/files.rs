@@ -13,8 +13,8 @@ use super::read_if_exists;
 use super::settings::Draft;
 use crate::kube::container::Container;
 use crate::kube::{encryption, flag_files};
-use crate::kubeadm::component::Component;
-use crate::kubeadm::node::is_kubeadm_file;
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::paths::is_kubeadm_file;
 
 /// The kinds of configuration that have no field for a secret. They name other files for that.
 const PUBLIC_KINDS: [&str; 10] = [
@@ -67,7 +67,7 @@ impl AdoptedFile {
     }
 
     /// Returns the content for the module's `files`.
-    pub(super) fn text(&self) -> Option<&str> {
+    pub(crate) fn text(&self) -> Option<&str> {
         match self {
             AdoptedFile::Public(text) => Some(text),
             AdoptedFile::Captured => None,
@@ -85,7 +85,7 @@ fn has_only_certificates(text: &str) -> bool {
 }
 
 /// Adds the files on `host` to the `draft`. Returns the paths of those that the module cannot have.
-pub(super) async fn add(
+pub(crate) async fn add(
     look: &dyn Look,
     host: &Host,
     draft: &mut Draft,

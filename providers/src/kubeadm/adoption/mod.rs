@@ -6,7 +6,7 @@
 
 mod files;
 mod nodes;
-mod settings;
+pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,22 +15,16 @@ use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
 use serde_json::{Map, Value as Json, json};
 
 use self::settings::Draft;
-use super::api_client::{self, Route};
-use super::component::Component;
-use super::node::{self, KUBELET_CONFIG};
-use super::node_config::inspection::Inspection;
-use super::survey::{NodeReply, Verdict};
 use crate::kube::pod::{flag_in, is_stacked};
-use crate::kubeadm::request;
-use crate::kubeadm::survey::CaptureRequest;
+use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::request;
+use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, Verdict};
+use crate::kubeadm::observe::inspection::Inspection;
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::paths::{self, KUBELET_CONFIG};
 
 pub use self::files::AdoptedFile;
 pub use self::nodes::AdoptedNode;
-
-/// What a cluster whose endpoint is the address of its only node needs for a second one.
-pub const SECOND_NODE: &str = "A second node adds availability only with an endpoint that outlives \
-    the first: a load balancer, a DNS name or a virtual IP. See docs/adopt-kubernetes.md, \"Give a \
-    single node an endpoint\".";
 
 /// A control plane that the module can manage without a restart.
 #[derive(Debug)]
@@ -120,7 +114,8 @@ async fn check_etcd(
 ) -> Result<bool, Reasons> {
     let mut stacked = 0;
     let mut reasons = Vec::new();
-    let manifests = join_all(nodes.iter().map(|node| read(look, &node.host, node::MANIFEST))).await;
+    let manifests =
+        join_all(nodes.iter().map(|node| read(look, &node.host, paths::MANIFEST))).await;
     for (node, manifest) in nodes.iter().zip(manifests) {
         match manifest {
             Ok(manifest) if is_stacked(&manifest) => stacked += 1,
@@ -151,7 +146,7 @@ async fn draft_of(look: &dyn Look, node: &AdoptedNode) -> Result<Draft, String> 
     let inspect = async |draft: &Draft| {
         Inspection::of(look, &node.host, &node.name, Some(&node.address), &draft.declared()?).await
     };
-    let manifest = read(look, &node.host, node::MANIFEST).await?;
+    let manifest = read(look, &node.host, paths::MANIFEST).await?;
     let mut draft = Draft::of_address(&node.address, flag_in(&manifest, "secure-port"));
 
     let defaults = inspect(&draft).await?;
@@ -183,7 +178,7 @@ async fn removed_addons(look: &dyn Look, host: &Host) -> Vec<String> {
         [("addon/coredns", "deployments/coredns"), ("addon/kube-proxy", "daemonsets/kube-proxy")];
     let query = |(_, object): &(&str, &str)| {
         let path = format!("/apis/apps/v1/namespaces/kube-system/{object}");
-        api_client::get(host, Route::Own, &path).query
+        client::get(host, Route::Own, &path).query
     };
     let replies = look.ask(host, addons.iter().map(query).collect()).await.unwrap_or_default();
     let absent = addons.iter().zip(replies);
@@ -193,7 +188,7 @@ async fn removed_addons(look: &dyn Look, host: &Host) -> Vec<String> {
 
 /// Returns the manifests that are not kubeadm's, such as that of kube-vip.
 async fn other_static_pods(look: &dyn Look, host: &Host) -> Vec<String> {
-    let directory = format!("{}/manifests", node::DIR);
+    let directory = format!("{}/manifests", paths::DIR);
     let replies = look.ask(host, vec![Query::Listing { path: directory.clone() }]).await;
     let Ok(Some(Reply::Listing { files, .. })) = replies.map(|mut replies| replies.pop()) else {
         return Vec::new();

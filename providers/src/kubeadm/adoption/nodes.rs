@@ -11,15 +11,16 @@ use serde_json::Value as Json;
 use super::input;
 use crate::kube::node_marks::CONTROL_PLANE_LABEL;
 use crate::kube::taint::Taint;
-use crate::kubeadm::api_client::{self, Route};
-use crate::kubeadm::certificates::KUBELET_CERTIFICATE;
-use crate::kubeadm::declared::Declared;
-use crate::kubeadm::health::{elements, object_in};
-use crate::kubeadm::node::API_SERVER;
-use crate::kubeadm::node_config::ANY_SOCKET;
-use crate::kubeadm::node_config::inspection::Inspection;
-use crate::kubeadm::paging;
-use crate::kubeadm::registration::{Flags, change, objection_to_flag};
+use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::paging;
+use crate::kubeadm::api::response::{elements, object_in};
+use crate::kubeadm::observe::inspection::Inspection;
+use crate::kubeadm::observe::reading::ANY_SOCKET;
+use crate::kubeadm::resource::join::registered;
+use crate::kubeadm::spec::certificates::KUBELET_CERTIFICATE;
+use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::paths::API_SERVER;
+use crate::kubeadm::spec::registration::{Flags, objection_to_flag};
 use crate::tls::Certificate;
 
 /// Where kubeadm records an API server's address, on its pod.
@@ -102,16 +103,16 @@ impl Listed {
 }
 
 /// A worker, or why it is left out.
-pub(super) type Worker = Result<AdoptedNode, String>;
+pub(crate) type Worker = Result<AdoptedNode, String>;
 
 /// Returns the control plane nodes and the workers that the API server on `via` lists.
-pub(super) async fn list(
+pub(crate) async fn list(
     look: &dyn Look,
     via: &Host,
     host_at: &dyn Fn(&str) -> Host,
 ) -> Result<(Vec<AdoptedNode>, Vec<Worker>), String> {
     let get = |path: String| {
-        let query = api_client::get(via, Route::Own, &path).query;
+        let query = client::get(via, Route::Own, &path).query;
         async move { Ok(look.ask(via, vec![query]).await?.pop().unwrap_or(Reply::Absent)) }
     };
     let listed = paging::list(get, "/api/v1/nodes", None, Listed::of).await;
@@ -140,7 +141,7 @@ fn advertised_address(pod: &Reply) -> Option<IpAddr> {
 
 /// Returns the workers that have the `declared` settings, and why each other one is left out. One
 /// such worker is no reason to leave the whole control plane alone.
-pub(super) async fn matching_workers(
+pub(crate) async fn matching_workers(
     look: &dyn Look,
     workers: Vec<Worker>,
     declared: &Declared,
@@ -185,10 +186,10 @@ impl AdoptedNode {
     }
 
     /// Adds the flags that a node in its place would need, and that kubeadm does not set itself.
-    pub(super) async fn read_kubelet_flags(&mut self, look: &dyn Look) {
-        let replies = look.ask(&self.host, vec![change::ask_flags(&self.host).query]).await;
+    pub(crate) async fn read_kubelet_flags(&mut self, look: &dyn Look) {
+        let replies = look.ask(&self.host, vec![registered::ask_flags(&self.host).query]).await;
         let mut flags =
-            replies.unwrap_or_default().first().and_then(change::flags_in).unwrap_or_default();
+            replies.unwrap_or_default().first().and_then(registered::flags_in).unwrap_or_default();
         self.cri_socket = flags.remove(SOCKET_FLAG);
         self.cri_socket.take_if(|socket| socket.replace("/var/run/", "/run/") == ANY_SOCKET);
         flags.remove("pod-infra-container-image");
@@ -199,7 +200,7 @@ impl AdoptedNode {
 }
 
 /// Returns the inputs `node_registration` and `cri_socket`, as far as they are needed.
-pub(super) fn inputs(nodes: &[AdoptedNode], workers: &[AdoptedNode]) -> Vec<(&'static str, Value)> {
+pub(crate) fn inputs(nodes: &[AdoptedNode], workers: &[AdoptedNode]) -> Vec<(&'static str, Value)> {
     let mut entries = BTreeMap::new();
     for (role, of_role) in [("nodes", nodes), ("workers", workers)] {
         let Some(first) = of_role.first() else { continue };

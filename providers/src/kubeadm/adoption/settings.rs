@@ -14,11 +14,11 @@ use crate::kube::fields::{self, Fields};
 use crate::kube::kubeadm_config::ENCRYPTION_VOLUME;
 use crate::kube::pod::flags_in;
 use crate::kube::release::CERTIFICATES_DIR;
-use crate::kubeadm::component::Component;
-use crate::kubeadm::declared::{Declared, DeclaredAttrs};
-use crate::kubeadm::encryption::Layout;
-use crate::kubeadm::health::elements;
-use crate::kubeadm::node_config::is_zero_value;
+use crate::kubeadm::api::response::elements;
+use crate::kubeadm::observe::drift::is_zero_value;
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
+use crate::kubeadm::spec::encryption_config::layout::Layout;
 
 /// The fields of the `ClusterConfiguration` that Quorate sets.
 const MANAGED: [&str; 6] =
@@ -36,7 +36,7 @@ static SECRET: LazyLock<Option<Regex>> =
 
 /// The settings that are known so far.
 #[derive(Default)]
-pub(super) struct Draft {
+pub(crate) struct Draft {
     pub endpoint: String,
     pub has_endpoint: bool,
     cluster: Map<String, Json>,

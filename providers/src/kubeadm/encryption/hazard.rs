@@ -10,12 +10,12 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 
 use super::installed::{KeysReply, KeysRequest, NodeKeys};
-use super::layout::is_wildcard;
 use super::usage::UsedKey;
+use crate::kubeadm::spec::encryption_config::layout::is_wildcard;
 
 /// An encryption configuration that breaks a rule.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::kubeadm) struct Hazard {
+pub(crate) struct Hazard {
     path: String,
     cause: Cause,
 }

@@ -8,20 +8,22 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::keyring::Keyring;
-use super::layout::{Layout, SECRETS};
 use super::usage::{self, Usage, UsageRequest};
 use crate::attrs::typed::stored_as_json;
 use crate::kube::container::Container;
 use crate::kube::encryption::{self, Encryption};
 use crate::kube::flag_files;
-use crate::kubeadm::node::{self, API_SERVER, MANIFEST, STOPPED};
-use crate::kubeadm::request::{self, NodeRequest};
-use crate::kubeadm::{api_client, backup, programs};
+use crate::kubeadm::api::client;
+use crate::kubeadm::api::request::{self, NodeRequest};
+use crate::kubeadm::commands::{backup, programs};
+use crate::kubeadm::spec::encryption_config::keyring::Keyring;
+use crate::kubeadm::spec::encryption_config::layout::{Layout, SECRETS};
+use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST, STOPPED};
+use crate::kubeadm::spec::version;
 
 /// An API server's manifest, and the encryption configuration that it names.
-pub(in crate::kubeadm) struct InstalledFile {
-    pub(super) api_server: Container,
+pub(crate) struct InstalledFile {
+    pub(crate) api_server: Container,
     version: Option<String>,
     encryption: Option<Encryption>,
 }
@@ -38,14 +40,14 @@ impl InstalledFile {
             Some(mount) => Some(read_config(caller, mount.path).await?),
             None => None,
         };
-        Ok(Some(InstalledFile { api_server, version: node::version_in(manifest), encryption }))
+        Ok(Some(InstalledFile { api_server, version: version::version_in(manifest), encryption }))
     }
 
     fn encrypts(&self) -> bool {
         self.encryption.is_some()
     }
 
-    pub(super) fn keyring(&self) -> Keyring {
+    pub(crate) fn keyring(&self) -> Keyring {
         Keyring::of(self.encryption.as_ref().map_or(&Json::Null, |file| &file.config))
     }
 
@@ -76,16 +78,13 @@ fn layout_of(file: &Encryption) -> Option<Layout> {
 }
 
 /// Returns the layout of the file at `path`, or `None` if it is missing or invalid.
-pub(in crate::kubeadm) async fn read_layout(
-    caller: &Caller,
-    path: &str,
-) -> Result<Option<Layout>, WorldError> {
+pub(crate) async fn read_layout(caller: &Caller, path: &str) -> Result<Option<Layout>, WorldError> {
     Ok(layout_of(&read_config(caller, path.to_owned()).await?))
 }
 
 /// The keys of one API server, without their secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::kubeadm) struct NodeKeys {
+pub(crate) struct NodeKeys {
     /// The path of its encryption configuration, if it has one.
     pub path: Option<String>,
     /// What it has at its next start. `None` if that file is missing or invalid.
@@ -115,14 +114,14 @@ impl NodeKeys {
     }
 
     /// Returns true if the process has the `layout`, and keeps it.
-    pub(super) fn is_settled(&self) -> bool {
+    pub(crate) fn is_settled(&self) -> bool {
         self.is_loaded && !self.is_unfinished
     }
 }
 
 /// When to read the values in etcd. That transfers all Secrets, so a quiet plan does not.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::kubeadm) enum Scan {
+pub(crate) enum Scan {
     /// If the file has been edited, or if the API server fails as it does without a key.
     #[default]
     IfSuspect,
@@ -134,7 +133,7 @@ pub(in crate::kubeadm) enum Scan {
 
 /// The query for a [`KeysReply`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(in crate::kubeadm) struct KeysRequest {
+pub(crate) struct KeysRequest {
     pub scan: Scan,
     /// What to read besides the Secrets and the resources that the node encrypts.
     pub resources: BTreeSet<String>,
@@ -148,7 +147,7 @@ stored_as_json!(KeysRequest);
 
 /// What a host with an API server replies. Only `node` may reach a plan.
 #[derive(Serialize, Deserialize)]
-pub(in crate::kubeadm) struct KeysReply {
+pub(crate) struct KeysReply {
     pub node: NodeKeys,
     pub keyring: Keyring,
 }
@@ -176,7 +175,7 @@ impl KeysRequest {
 
     async fn observe(&self, caller: &Caller, file: &InstalledFile) -> Result<NodeKeys, WorldError> {
         let backup = backup::backup_of(MANIFEST, file.version.as_deref());
-        let readiness = api_client::readiness(&caller.host).query;
+        let readiness = client::readiness(&caller.host).query;
         let (is_loaded, is_unfinished, readiness) = tokio::try_join!(
             file.is_loaded(caller),
             caller.exists(&backup),

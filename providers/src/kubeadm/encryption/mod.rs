@@ -8,15 +8,8 @@
 //! it. Otherwise the operator owns the file, and Quorate captures it. In both cases, no API server
 //! is stopped if its next start would load an edit that breaks a rule (`hazard`).
 
-mod cipher;
-pub(super) mod hazard;
-pub(crate) mod host_files;
-pub(super) mod installed;
-pub(super) mod keyring;
-mod layout;
-pub(super) mod refusals;
-pub(super) mod rules;
-pub(super) mod source;
-pub(super) mod usage;
-
-pub use self::layout::{Key, Layout};
+pub(crate) mod hazard;
+pub(crate) mod installed;
+pub(crate) mod refusals;
+pub(crate) mod rules;
+pub(crate) mod usage;

@@ -2,9 +2,9 @@
 
 use quorate_engine::diag::Diagnostic;
 
-use super::layout::{Key, Layout};
 use super::rules::{Objection, Reason, Situation};
-use super::source::Source;
+use crate::kubeadm::spec::encryption_config::layout::{Key, Layout};
+use crate::kubeadm::spec::encryption_config::source::Source;
 
 impl Objection {
     fn cause(&self) -> String {
@@ -75,7 +75,7 @@ impl Objection {
 }
 
 /// Reminds of the values that keep their key when another one starts to encrypt.
-pub(in crate::kubeadm) fn rewrites(situation: &Situation, after: &Layout) -> Vec<Diagnostic> {
+pub(crate) fn rewrites(situation: &Situation, after: &Layout) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     for resource in after.resources() {
         let loaded = situation.nodes.values().filter(|node| node.is_loaded);

@@ -8,14 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::installed::NodeKeys;
-use super::keyring::GENERATED_PROVIDER;
-use super::layout::{Entry, IDENTITY, Key, Layout, SECRETS, is_wildcard};
 use super::usage::UsedKey;
 use crate::attrs::typed::stored_as_json;
+use crate::kubeadm::spec::encryption_config::keyring::GENERATED_PROVIDER;
+use crate::kubeadm::spec::encryption_config::layout::{
+    Entry, IDENTITY, Key, Layout, SECRETS, is_wildcard,
+};
 
 /// The keys of a cluster whose configuration declares them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::kubeadm) struct ManagedKeys {
+pub(crate) struct ManagedKeys {
     pub declared: Layout,
     /// What each node gets: the declared keys, and those that are still needed.
     pub installed: Layout,
@@ -26,7 +28,7 @@ pub(in crate::kubeadm) struct ManagedKeys {
 stored_as_json!(ManagedKeys);
 
 /// What is known about the keys of a cluster.
-pub(in crate::kubeadm) struct Situation {
+pub(crate) struct Situation {
     /// The last decision.
     pub recorded: Option<ManagedKeys>,
     /// The keys that were captured before any were declared.
@@ -43,7 +45,7 @@ pub(in crate::kubeadm) struct Situation {
 
 /// Why a key cannot leave, or cannot encrypt. Most variants name a node.
 #[derive(Debug, PartialEq)]
-pub(in crate::kubeadm) enum Reason {
+pub(crate) enum Reason {
     InUse,
     /// etcd could not be read, for this reason.
     UsageUnknown(String),
@@ -56,7 +58,7 @@ pub(in crate::kubeadm) enum Reason {
 
 /// A key of a resource to which one of the two rules applies.
 #[derive(Debug)]
-pub(in crate::kubeadm) struct Objection {
+pub(crate) struct Objection {
     pub resource: String,
     pub key: Key,
     pub reason: Reason,

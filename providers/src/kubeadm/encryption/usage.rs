@@ -8,13 +8,13 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::cipher;
 use super::installed::InstalledFile;
-use super::layout::{Key, is_wildcard};
 use crate::etcd_api::Credentials;
 use crate::etcd_api::client::Session;
 use crate::kube::container::Container;
-use crate::kubeadm::request::NodeRequest;
+use crate::kubeadm::api::request::NodeRequest;
+use crate::kubeadm::spec::encryption_config::cipher;
+use crate::kubeadm::spec::encryption_config::layout::{Key, is_wildcard};
 
 /// The resources that are not stored under their own name.
 /// (kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go)
@@ -29,17 +29,17 @@ const STORED_AS: [(&str, &str); 5] = [
 /// A key that at least one value of a resource uses. It has a fingerprint only if the node that
 /// has read etcd has that key.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(in crate::kubeadm) struct UsedKey {
+pub(crate) struct UsedKey {
     pub resource: String,
     pub key: Key,
 }
 
 /// The keys in use, or why they are not known.
-pub(in crate::kubeadm) type Usage = Result<Vec<UsedKey>, String>;
+pub(crate) type Usage = Result<Vec<UsedKey>, String>;
 
 /// Asks for the keys with which these resources are stored in etcd.
 #[derive(Serialize, Deserialize)]
-pub(in crate::kubeadm) struct UsageRequest(pub BTreeSet<String>);
+pub(crate) struct UsageRequest(pub BTreeSet<String>);
 
 impl NodeRequest for UsageRequest {
     const NAME: &str = "KeyUsage";
@@ -62,7 +62,7 @@ async fn read_usage(caller: &Caller, resources: &BTreeSet<String>) -> Result<Rep
 }
 
 /// Decodes the reply of [`answer`].
-pub(super) fn decode(reply: &Reply) -> Usage {
+pub(crate) fn decode(reply: &Reply) -> Usage {
     let Reply::Message(bytes) = reply else { return Err("the query failed".to_owned()) };
     serde_json::from_slice(bytes).map_err(|error| error.to_string())?
 }

@@ -9,9 +9,9 @@ use serde::Deserialize as _;
 use super::NodeRollout;
 use crate::host::node_programs::KUBELET;
 use crate::kube::version::minor_of;
-use crate::kubeadm::existing_nodes::ExistingNode;
-use crate::kubeadm::node::API_SERVER;
-use crate::kubeadm::turn::Survey;
+use crate::kubeadm::rollout::existing_nodes::ExistingNode;
+use crate::kubeadm::rollout::survey::Survey;
+use crate::kubeadm::spec::paths::API_SERVER;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {
     for job in &rollout.jobs {

@@ -9,10 +9,13 @@
 //! module is therefore a bug in Quorate.
 
 mod api_server;
+pub(crate) mod encryption_files;
 mod one_at_a_time;
+pub(crate) mod pending_repair;
 mod required_programs;
 #[cfg(test)]
 mod tests;
+pub(crate) mod untried_settings;
 mod version_skew;
 
 use std::collections::BTreeSet;
@@ -22,8 +25,8 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Job, ScheduledPlan};
 use quorate_engine::world::{NodeEffect, Step};
 
-use super::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
 use crate::host::node_programs::effects_of;
+use crate::kubeadm::rollout::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
 
 /// Describes the first violation of an invariant, as a sentence without its period.
 type Invariant = fn(&NodeRollout<'_>) -> Result<(), String>;

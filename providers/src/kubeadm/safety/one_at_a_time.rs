@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_engine::world::NodeEffect;
 
 use super::{NodeJob, NodeRollout};
-use crate::kubeadm::existing_nodes::ExistingNode;
+use crate::kubeadm::rollout::existing_nodes::ExistingNode;
 
 /// A job, and the first node that it disrupts. Its own steps run one after another.
 type Disrupting<'p> = (&'p NodeJob<'p>, &'p ExistingNode);

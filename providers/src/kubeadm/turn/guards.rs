@@ -19,7 +19,7 @@ pub struct Guards {
 
 /// The steps that differ between the changes of a node.
 #[derive(Default)]
-pub(in crate::kubeadm) struct NodeWork {
+pub(crate) struct NodeWork {
     /// Steps that stop nothing, and so need no gate.
     pub prepare: Vec<Step>,
     /// The checks that the programs could start again, and the backups.
@@ -36,7 +36,7 @@ pub(in crate::kubeadm) struct NodeWork {
 
 impl Guards {
     /// Returns all steps of a change, and its rollback.
-    pub(in crate::kubeadm) fn around(self, work: NodeWork) -> Protection {
+    pub(crate) fn around(self, work: NodeWork) -> Protection {
         let mut before = work.prepare;
         // This gate keeps the node from being drained in vain.
         before.extend(self.gate.clone());
@@ -65,7 +65,7 @@ impl Guards {
     }
 
     /// Like [`Guards::around`], for a node that leaves, and so is neither verified nor uncordoned.
-    pub(in crate::kubeadm) fn around_removal(self, finish: Vec<Step>) -> Protection {
+    pub(crate) fn around_removal(self, finish: Vec<Step>) -> Protection {
         let guards = Guards { verify: None, uncordon: None, ..self };
         guards.around(NodeWork { finish, ..NodeWork::default() })
     }

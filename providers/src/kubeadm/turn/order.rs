@@ -1,7 +1,5 @@
 //! The one order in which nodes get a change.
 
-use super::Attempt;
-
 /// The place of a node among those that get the same change, earliest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Precedence {
@@ -28,5 +26,21 @@ impl Precedence {
             (Attempt::First, false) if is_broken => Precedence::Broken,
             (Attempt::First, false) => Precedence::Healthy,
         }
+    }
+}
+
+/// Whether an earlier run has begun a node's change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attempt {
+    /// Whatever is broken on the node was broken before.
+    First,
+    /// The change itself may have broken the node.
+    Resumed,
+}
+
+impl Attempt {
+    /// Returns the attempt at a change that an earlier run may have left unfinished.
+    pub fn resumed_if(is_unfinished: bool) -> Attempt {
+        if is_unfinished { Attempt::Resumed } else { Attempt::First }
     }
 }

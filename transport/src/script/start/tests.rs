@@ -297,7 +297,7 @@ fn inspect_in_shell<T>(properties: &str, judge: impl Fn(&Inspection) -> T) -> T 
         write!(shell.stdin.take().unwrap(), "systemctl() {{ echo \"$UNIT\"; }}\n{script}").unwrap();
         let output = String::from_utf8(shell.wait_with_output().unwrap().stdout).unwrap();
         let lines = output.lines().skip_while(|line| *line != "@quorate ask").skip(1);
-host.record(&lines.collect::<Vec<_>>());
+        host.record(&lines.collect::<Vec<_>>());
     }
 }
 

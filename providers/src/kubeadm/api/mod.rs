@@ -1,0 +1,8 @@
+//! Requests to the API server of a node.
+
+pub(crate) mod client;
+pub mod drain;
+pub(crate) mod kubeconfig;
+pub(crate) mod paging;
+pub(crate) mod request;
+pub(crate) mod response;

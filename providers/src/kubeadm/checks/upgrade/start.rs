@@ -1,0 +1,204 @@
+//! What a plan must not do while it starts an upgrade.
+//!
+//! None of this applies once a node has begun. The upgrade cannot be withdrawn then, so a refusal
+//! would stand in the way of the repair that lets it finish.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Quorate, help};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
+
+use crate::attrs;
+use crate::kube::version::KubernetesVersion;
+use crate::kubeadm::commands::node::sets_up_node;
+use crate::kubeadm::resource::cluster::{Captured, ControlPlaneAttrs, KIND as CLUSTER};
+use crate::kubeadm::resource::node_config::version_checks::{self, parse};
+use crate::kubeadm::resource::node_config::versions::NodeVersions;
+
+type Object<'p> = &'p ScheduledObject<'p>;
+
+/// An upgrade that the configuration asks for, and that no node has begun.
+pub(crate) struct UpgradeStart<'p> {
+    /// The address of the `kubeadm_cluster`.
+    pub cluster: &'p InstanceAddr,
+    /// The version that the control plane runs.
+    pub from: KubernetesVersion,
+    /// The declared version.
+    pub to: KubernetesVersion,
+    /// The objects of the cluster's module.
+    objects: Vec<Object<'p>>,
+}
+
+impl<'p> UpgradeStart<'p> {
+    /// Returns the upgrades that a plan would start. That follows from the versions, and not from
+    /// the steps: a node that joins gets the declared version even if the upgrade is postponed.
+    pub fn all(plan: &'p ScheduledPlan<'p>) -> Vec<UpgradeStart<'p>> {
+        let running = converging_clusters(plan).into_iter().filter(|cluster| !sets_up(cluster));
+        running.filter_map(|cluster| UpgradeStart::of(plan, cluster)).collect()
+    }
+
+    fn of(plan: &'p ScheduledPlan<'p>, cluster: Object<'p>) -> Option<UpgradeStart<'p>> {
+        let to = declared_version(cluster)?;
+        let mut objects: Vec<Object<'p>> = plan.objects.iter().collect();
+        objects.retain(|object| object.addr.module == cluster.addr.module);
+        let nodes: Vec<_> = objects.iter().copied().filter_map(node_versions).collect();
+        let from = version_before_start(nodes.iter(), to)?;
+        Some(UpgradeStart { cluster: cluster.addr, from, to, objects })
+    }
+
+    /// Refuses the start if a node is not fit for it, or if the plan changes the nodes or has
+    /// `etcd_changes`, which are in the order in which to make them.
+    pub fn check(&self, etcd_changes: Vec<String>) -> Result<(), Diagnostic> {
+        self.check_alone([self.node_changes(), etcd_changes].concat())?;
+        self.check_control_plane_is_covered()?;
+        self.check_skew()
+    }
+
+    /// The rollback is a rebuild from the snapshot, which needs the nodes, the CAs and the etcd
+    /// version of that moment.
+    fn check_alone(&self, changes: Vec<String>) -> Result<(), Diagnostic> {
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let UpgradeStart { from, to, .. } = self;
+        let detail = format!(
+            "Besides upgrading Kubernetes to {to}, the plan would:{}\nNothing was changed.",
+            crate::kubeadm::resource::node_config::version_checks::list(&changes)
+        );
+        let help = format!(
+            "First apply these changes with `kubernetes_version = \"{from}\"`. Then set it to \
+             \"{to}\", and apply again."
+        );
+        let summary = "Cannot combine a Kubernetes upgrade with other changes";
+        Err(Diagnostic::error(summary, detail).help(help))
+    }
+
+    fn node_changes(&self) -> Vec<String> {
+        let mut changes = Vec::new();
+        for join in self.objects.iter().filter(|object| object.kind() == "kubeadm_join") {
+            let verb = match (join.before, join.after) {
+                (_, None) => "remove",
+                (None, _) if sets_up(join) => "add",
+                (Some(_), _) if sets_up(join) => "replace",
+                _ => continue,
+            };
+            changes.push(format!("{verb} the node {}", node_name(join)));
+        }
+        changes
+    }
+
+    /// A node that is left out may be down, and would keep the cluster half upgraded.
+    fn check_control_plane_is_covered(&self) -> Result<(), Diagnostic> {
+        let mut problems = Vec::new();
+        for object in self.objects.iter().filter(|object| !object.is_planned) {
+            if node_versions(object).is_some_and(|versions| versions.components.is_some()) {
+                problems.push(format!("{} is unreachable or excluded", node_name(object)));
+            }
+        }
+        check_healthy(&problems, self.from)
+    }
+
+    /// Includes a worker that is off, with the version that the state records.
+    fn check_skew(&self) -> Result<(), Diagnostic> {
+        let kubelets: Vec<(&str, String)> = self
+            .objects
+            .iter()
+            .filter_map(|object| Some((node_name(object), node_versions(object)?.kubelet?)))
+            .collect();
+        let kubelets = kubelets.iter().map(|(name, version)| (*name, version.as_str()));
+        version_checks::check_skew(kubelets, self.to)
+    }
+}
+
+/// Returns the version of a control plane with these `nodes`, if it is behind the `wanted` one and
+/// no node has begun the upgrade.
+pub(crate) fn version_before_start<'n>(
+    nodes: impl Iterator<Item = &'n NodeVersions>,
+    wanted: KubernetesVersion,
+) -> Option<KubernetesVersion> {
+    let mut running = Vec::new();
+    for node in nodes {
+        if node.has_begun(&wanted.to_string()) {
+            return None;
+        }
+        running.extend(parse(node.components.as_deref()));
+    }
+    // Advice to return to any other version would be refused as a downgrade.
+    let newest = running.into_iter().max_by_key(|version| (version.minor(), version.patch()))?;
+    wanted.is_ahead_of(newest).then_some(newest)
+}
+
+/// Refuses to start an upgrade from the version `from` while the control plane has `problems`. Each
+/// node stops in turn, and a gate could not tell an old fault from one of the new release.
+pub(crate) fn check_healthy(
+    problems: &[String],
+    from: KubernetesVersion,
+) -> Result<(), Diagnostic> {
+    if problems.is_empty() {
+        return Ok(());
+    }
+    let detail = format!(
+        "An upgrade starts only if every control plane node works:{}\nNothing was changed.",
+        crate::kubeadm::resource::node_config::version_checks::list(problems)
+    );
+    let help = help!(
+        "Run `{}` for the causes. To repair or replace a node with an apply, keep \
+         `kubernetes_version = \"{from}\"` until that is done.",
+        Quorate::Status
+    );
+    Err(Diagnostic::error("Control plane is not healthy enough to upgrade", detail).help(help))
+}
+
+/// Refuses to rebuild a lost control plane with a version that cannot use the data in etcd.
+pub(crate) fn check_rebuilds<'p>(plan: &'p ScheduledPlan<'p>) -> Vec<Diagnostic> {
+    let rebuilt = converging_clusters(plan).into_iter().filter(|cluster| sets_up(cluster));
+    let error = |cluster: Object<'p>| Some(rebuild_error(cluster)?.about(cluster.addr.to_string()));
+    rebuilt.filter_map(error).collect()
+}
+
+fn rebuild_error(cluster: &ScheduledObject<'_>) -> Option<Diagnostic> {
+    let wanted = declared_version(cluster)?;
+    let captured = parse(Some(&Captured::of(cluster.before?).summary()?.version))?;
+    if wanted.minor() >= captured.minor() {
+        return version_checks::check_no_skip("the state", captured, wanted).err();
+    }
+    let detail = format!(
+        "The control plane would be rebuilt with Kubernetes {wanted}, but it last ran {captured}, \
+         whose data etcd may have. Nothing was changed."
+    );
+    let help = help!(
+        "Set `kubernetes_version = \"{captured}\"`. To return to {wanted}, run `{}` with a \
+         snapshot from before the upgrade.",
+        Quorate::Restore.with("FILE")
+    );
+    Some(Diagnostic::error("Kubernetes cannot be downgraded", detail).help(help))
+}
+
+/// Returns the `kubeadm_cluster` objects that the plan brings to their declared version.
+fn converging_clusters<'p>(plan: &'p ScheduledPlan<'p>) -> Vec<Object<'p>> {
+    // A restore upgrades no node, and has compared the versions with its snapshot.
+    if plan.is_part_of_restore {
+        return Vec::new();
+    }
+    plan.objects.iter().filter(|object| object.kind() == CLUSTER && object.is_planned).collect()
+}
+
+fn declared_version(cluster: &ScheduledObject<'_>) -> Option<KubernetesVersion> {
+    parse(ControlPlaneAttrs::of(cluster.after?).kubernetes_version().as_deref())
+}
+
+fn sets_up(object: &ScheduledObject<'_>) -> bool {
+    object.steps().any(|(_, step)| sets_up_node(step))
+}
+
+fn node_versions(object: &ScheduledObject<'_>) -> Option<NodeVersions> {
+    if object.kind() != "kubeadm_node" {
+        return None;
+    }
+    NodeVersions::of(object.before?)
+}
+
+fn node_name<'p>(object: &ScheduledObject<'p>) -> &'p str {
+    let attributes = object.after.or(object.before);
+    attributes.and_then(|node| attrs::text(node, "node_name")).unwrap_or_default()
+}

@@ -1,0 +1,264 @@
+//! The steps that make a host a node with `kubeadm init` or `kubeadm join`, and that undo it.
+//!
+//! `kubeadm reset` is never used, because it would also delete the manifests, certificates and data
+//! of an etcd member on the same host.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::world::{
+    Ask, Content, Expect, Host, NodeEffect, Op, Query, Reply, Step, UnitVerb,
+};
+use zeroize::Zeroizing;
+
+use super::backup;
+use crate::attrs::typed::attributes;
+use crate::host::files::{self, WantedFile};
+use crate::host::{steps, unit};
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::declared_file::secret;
+use crate::kubeadm::spec::keys::CA;
+use crate::kubeadm::spec::paths::{
+    ADMIN_CONF, API_SERVER, CONTROL_PLANE_FILES, DIR, INIT_CONFIG, KUBELET, KUBELET_CONF,
+    NODE_FILES,
+};
+
+/// The preflight checks that fail on the files and processes of an interrupted `kubeadm init` or
+/// `kubeadm join`. (kubeadm, cmd/kubeadm/app/preflight/checks.go)
+const LEFTOVER_CHECKS: [&str; 11] = [
+    "DirAvailable--etc-kubernetes-manifests",
+    "FileAvailable--etc-kubernetes-bootstrap-kubelet.conf",
+    "FileAvailable--etc-kubernetes-kubelet.conf",
+    "FileAvailable--etc-kubernetes-manifests-kube-apiserver.yaml",
+    "FileAvailable--etc-kubernetes-manifests-kube-controller-manager.yaml",
+    "FileAvailable--etc-kubernetes-manifests-kube-scheduler.yaml",
+    "FileAvailable--etc-kubernetes-pki-ca.crt",
+    "Port-6443",
+    "Port-10250",
+    "Port-10257",
+    "Port-10259",
+];
+/// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
+pub(crate) const LIMIT: Duration = Duration::from_secs(900);
+/// The condition of the wait for the end of a process.
+const EXITED: &str = "exited";
+/// The condition of the wait that fails on a host that has become a node.
+const STILL_EMPTY: &str = "still empty";
+
+attributes! {
+    /// How kubeadm runs on each node.
+    pub(crate) struct Options {
+        /// The kubeadm preflight checks whose errors are treated as warnings.
+        optional ignore_preflight_errors: Vec<String> [unordered()] = [],
+        /// The container runtime socket of new nodes. Set this if kubeadm cannot detect it.
+        optional cri_socket: Option<String> = None,
+    }
+}
+
+impl Options {
+    /// Lets kubeadm run although these hosts are `missing`. Its preflight check fails unless every
+    /// etcd endpoint responds (`ExternalEtcdVersionCheck`), while an API server needs only one.
+    pub fn despite(mut self, missing: &[Host]) -> Options {
+        const CHECK: &str = "ExternalEtcdVersion";
+        // kubeadm rejects the name of a check beside `all`.
+        if !missing.is_empty() && !self.ignores(CHECK) {
+            self.ignore_preflight_errors.push(CHECK.to_owned());
+        }
+        self
+    }
+
+    /// Returns true if kubeadm treats the errors of a preflight check as warnings.
+    pub fn ignores(&self, check: &str) -> bool {
+        let mut ignored = self.ignore_preflight_errors.iter();
+        ignored.any(|name| name.eq_ignore_ascii_case(check) || name.eq_ignore_ascii_case("all"))
+    }
+
+    /// Runs kubeadm with a configuration file. A retry also ignores the preflight errors that the
+    /// earlier attempt has caused, but not the one that may have stopped it.
+    pub fn kubeadm(
+        &self,
+        host: &Host,
+        [verb, config]: [&str; 2],
+        skipped: &[&str],
+        is_retry: bool,
+    ) -> Step {
+        let mut ignored: Vec<&str> =
+            self.ignore_preflight_errors.iter().map(String::as_str).collect();
+        if is_retry {
+            // kubeadm rejects a list that has both `all` and a name.
+            ignored.extend(LEFTOVER_CHECKS.into_iter().filter(|check| !self.ignores(check)));
+        }
+        let ignored = format!("--ignore-preflight-errors={}", ignored.join(","));
+        let skipped = format!("--skip-phases={}", skipped.join(","));
+        let mut words = vec!["kubeadm", verb, "--config", config];
+        for flag in [&ignored, &skipped] {
+            let has_value = !flag.ends_with('=');
+            if has_value {
+                words.push(flag);
+            }
+        }
+        command(host, &words).with_effect(NodeEffect::SetUp)
+    }
+}
+
+/// Makes the kubelet start at boot. kubeadm only starts it, and RPM packages do not enable it.
+pub(crate) fn enable_kubelet(host: &Host) -> Step {
+    unit::unit(host, KUBELET, UnitVerb::Enable)
+}
+
+/// Returns true if a step begins `kubeadm init` or `kubeadm join`, and does not run later phases.
+pub fn sets_up_node(step: &Step) -> bool {
+    step.effects.contains(&NodeEffect::SetUp)
+}
+
+/// Deletes a Node object through the control plane node `via`.
+pub(crate) fn delete(via: &Host, name: &str) -> Step {
+    let name = format!("node/{name}");
+    command(via, &["kubectl", "--kubeconfig", ADMIN_CONF, "delete", &name, "--ignore-not-found"])
+}
+
+/// Fills in the contents that the plan left unknown from `files`, by path.
+pub(crate) fn fill(
+    steps: &mut [Step],
+    files: &BTreeMap<String, Zeroizing<String>>,
+) -> Result<(), Diagnostic> {
+    for step in steps {
+        let Op::WriteFile { path, content: content @ Content::Unknown, .. } = &mut step.op else {
+            continue;
+        };
+        // The capture of this apply can differ from what the plan saw, such as in its encryption.
+        let Some(text) = files.get(path) else {
+            let detail =
+                format!("The control plane no longer uses {path}. The node was not changed.");
+            let stale = Diagnostic::external("Plan is stale", detail);
+            return Err(stale.help(help!("Run `{}` again.", Quorate::Apply.scope(Scope::SameRun))));
+        };
+        *content = secret(text);
+    }
+    Ok(())
+}
+
+/// Writes a root-only file. It overwrites any existing one, except for another cluster's CA.
+pub(crate) fn write(host: &Host, path: &str, content: Content) -> Step {
+    let expect = if path == CA { Expect::AbsentOrSame } else { Expect::Anything };
+    Step::on(host, files::write(&WantedFile::new(path, 0o600, content), expect))
+}
+
+/// Runs a command.
+pub(crate) fn command(host: &Host, words: &[&str]) -> Step {
+    steps::run(host, words, LIMIT)
+}
+
+/// Queries for processes whose command line includes `arguments`.
+pub(crate) fn process(host: &Host, arguments: &[&str]) -> Ask {
+    process_since(host, arguments, None)
+}
+
+/// Like [`process`], but matches only processes started after `file` was written.
+pub(crate) fn process_since(host: &Host, arguments: &[&str], file: Option<&str>) -> Ask {
+    let arguments = arguments.iter().map(|word| (*word).to_owned()).collect();
+    steps::ask(host, Query::Process { arguments, since: file.map(str::to_owned) })
+}
+
+fn wait(host: &Host, condition: &str, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+    let condition = condition.into();
+    Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None })
+}
+
+fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration) -> Step {
+    wait(host, EXITED, what, vec![process(host, arguments)], limit)
+}
+
+/// Returns the step that precedes `kubeadm VERB` and its files. The kubeadm process of an
+/// interrupted run keeps running on the host, so a retry waits for it.
+pub(crate) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
+    if is_retry {
+        let what = format!("no earlier `kubeadm {verb}` is running");
+        wait_for_exit(host, &["kubeadm", verb], what, LIMIT)
+    } else {
+        still_empty(host)
+    }
+}
+
+/// Fails if kubeadm has set up the host since the plan. The next steps would overwrite its keys.
+fn still_empty(host: &Host) -> Step {
+    let asks = [KUBELET_CONF, INIT_CONFIG].map(|path| files::ask_secret(host, path));
+    let what = "kubeadm has not set up this host".to_owned();
+    wait(host, STILL_EMPTY, what, asks.into(), Duration::from_secs(30))
+}
+
+/// Removes a control plane, stopping its pods first.
+pub(crate) fn remove_control_plane(host: &Host) -> Vec<Step> {
+    let remove = |file: &&str| files::remove(host, &format!("{DIR}/{file}"));
+    let stop = |component: Component| {
+        let effect = NodeEffect::Stop(component.name().to_owned());
+        files::remove(host, &component.manifest()).with_effect(effect)
+    };
+    let what = "the API server has exited".to_owned();
+    let mut steps = Vec::from(Component::ALL.map(stop));
+    // Only the kubelet stops the pods, so it must keep running until the API server has exited.
+    steps.push(wait_for_exit(host, &[API_SERVER], what, Duration::from_secs(90)));
+    steps.extend(remove_node(host));
+    steps.extend(CONTROL_PLANE_FILES.iter().map(remove));
+    steps
+}
+
+/// Removes the kubelet's state and certificates, which the next cluster would not accept.
+pub(crate) fn remove_node(host: &Host) -> Vec<Step> {
+    let path = "/var/lib/kubelet/pki".to_owned();
+    let what = "kubelet's certificates".to_owned();
+    let stop = unit::unit(host, KUBELET, UnitVerb::Stop).with_effect(NodeEffect::Leave);
+    let files = NODE_FILES.iter().map(|file| files::remove(host, file));
+    let certificates = Step::on(host, Op::RemoveTree { path, what });
+    [stop].into_iter().chain(files).chain([certificates, backup::remove_all(host)]).collect()
+}
+
+/// Returns true if a reply to [`process`] lists a process.
+pub(crate) fn runs(reply: &Reply) -> bool {
+    matches!(reply, Reply::Processes(pids) if !pids.is_empty())
+}
+
+/// Evaluates a [`gate`], or a wait for a process to exit. Returns `None` for other steps.
+pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    let Op::Await { condition, .. } = &step.op else { return None };
+    let is_node = "it has become a Kubernetes node since the plan. Nothing was changed on it";
+    match (condition.as_str()?, replies) {
+        // The host has a kubelet.conf, and no interrupted `kubeadm init`.
+        (STILL_EMPTY, [Reply::File(_), Reply::Absent]) => {
+            Some(WaitStatus::Failed(is_node.to_owned()))
+        }
+        (STILL_EMPTY, _) => Some(WaitStatus::Met),
+        (EXITED, _) => Some(has_exited(replies)),
+        _ => None,
+    }
+}
+
+/// Evaluates replies that must list no process.
+pub(crate) fn has_exited(replies: &[Reply]) -> WaitStatus {
+    if replies.iter().any(runs) {
+        return WaitStatus::Pending("it is still running".to_owned());
+    }
+    WaitStatus::Met
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::host;
+
+    #[test]
+    fn retry_adds_only_the_checks_of_leftovers() {
+        let command = |ignored: &str, is_retry| {
+            let options =
+                Options { ignore_preflight_errors: vec![ignored.into()], cri_socket: None };
+            options.kubeadm(&host("cp0"), ["init", "x"], &[], is_retry).op.to_string()
+        };
+        let prefix = "kubeadm init --config x --ignore-preflight-errors=";
+        assert_eq!(command("Mem", false), format!("{prefix}Mem"));
+        assert_eq!(command("Mem", true), format!("{prefix}Mem,{}", LEFTOVER_CHECKS.join(",")));
+        assert_eq!(command("All", true), format!("{prefix}All"));
+    }
+}

@@ -1,0 +1,105 @@
+//! What a refresh records about a node, as attributes of its `kubeadm_node`.
+
+use std::collections::BTreeMap;
+
+use super::effect::Effect;
+use super::health::{NodeSigns, NodeState, Part, Parts};
+use crate::attrs::typed::record;
+use crate::kubeadm::commands::binaries;
+use crate::kubeadm::spec::encryption_config::layout::Layout;
+
+record! {
+    /// What a node has that the configuration does not declare, and the versions that it has
+    /// finished upgrading to. A worker has only `kubelet_version` and `cgroup_driver`.
+    /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
+    /// `listeners` has the address and port of each component, by name.
+    pub(crate) struct Running {
+        version: Option<String>,
+        kubelet_version: Option<String>,
+        encryption_file: Option<String>,
+        encryption_keys: Option<Layout>,
+        cgroup_driver: Option<String>,
+        expire_at: Option<i64>,
+        listeners: BTreeMap<String, String>,
+    }
+}
+
+record! {
+    /// What a refresh has found out about changing a node.
+    ///
+    /// - `is_unready`: its API server is not ready.
+    /// - `excused`: the names of the parts of its health that are not known to work.
+    /// - `is_stopped`: it has no manifest for its API server.
+    /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
+    /// - `unfinished`: the names of the programs that an interrupted run was changing.
+    /// - `upgrade`: how far an upgrade has come.
+    /// - `installed`: the digests of its files at the paths of Quorate's binaries and unit.
+    /// - `rejection`: kubeadm's error about the configured settings.
+    /// - `obstacle`: why kubeadm must not regenerate its files.
+    /// - `effect`: what would keep the settings from taking effect.
+    pub(crate) struct Condition {
+        is_unready: bool,
+        excused: Vec<String>,
+        is_stopped: bool,
+        lacks_ca_key: bool,
+        unfinished: Vec<String>,
+        upgrade: Progress,
+        installed: Option<binaries::Digests>,
+        rejection: Option<String>,
+        obstacle: Option<String>,
+        effect: Effect,
+    }
+}
+
+impl Condition {
+    /// A node on which a refresh has found nothing.
+    pub const HEALTHY: Condition = Condition {
+        is_unready: false,
+        excused: Vec::new(),
+        is_stopped: false,
+        lacks_ca_key: false,
+        unfinished: Vec::new(),
+        upgrade: Progress::NONE,
+        installed: None,
+        rejection: None,
+        obstacle: None,
+        effect: Effect::FULL,
+    };
+
+    /// Returns the parts of its health that are not known to work.
+    pub fn failing(&self) -> Parts {
+        self.excused.iter().filter_map(|name| Part::named(name)).collect()
+    }
+
+    pub fn state(&self, is_set_up: bool) -> NodeState {
+        let signs = NodeSigns {
+            is_set_up,
+            is_stopped: self.is_stopped,
+            is_half_changed: !self.unfinished.is_empty(),
+            is_upgrading_components: self.upgrade.is_unfinished,
+            is_upgrading_kubelet: self.upgrade.is_kubelet_unfinished,
+            failing: self.failing(),
+        };
+        signs.state()
+    }
+}
+
+record! {
+    /// What a refresh has found out about an upgrade. See [`crate::kubeadm::resource::node_config::versions::NodeVersions`].
+    pub(crate) struct Progress {
+        config_map: Option<String>,
+        addons: Option<String>,
+        is_unfinished: bool,
+        is_kubelet_unfinished: bool,
+    }
+}
+
+impl Progress {
+    /// Nothing points to an upgrade.
+    pub const NONE: Progress = Progress {
+        config_map: None,
+        addons: None,
+        is_unfinished: false,
+        is_kubelet_unfinished: false,
+    };
+}

@@ -1,0 +1,97 @@
+//! What the runs of the kubelet or a component say about it. They are read as for a member.
+
+use std::time::Duration;
+
+use quorate_engine::world::{Ending, ProcessOf, Query, Runs};
+
+use super::{Readiness, UNTIL_REPORTS_ARE_CURRENT, Verdict};
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::paths::KUBELET;
+use crate::kubelet::failure_log::quotes;
+
+/// A process that is older has got past whatever ended the last run.
+const UNTIL_FAILURE_RECURS: Duration = Duration::from_secs(300);
+/// The seconds by which a process's start, as derived from its age, can be off.
+const START_TOLERANCE: i64 = 3;
+
+pub(crate) fn query_of_kubelet() -> Query {
+    let process = ProcessOf::Executable("kubelet".to_owned());
+    Query::Runs { unit: KUBELET.to_owned(), pod: None, process }
+}
+
+pub(crate) fn query_of(component: Component, node: &str) -> Query {
+    let name = component.name();
+    let process = ProcessOf::Executable(name.to_owned());
+    Query::Runs { unit: KUBELET.to_owned(), pod: Some(format!("{name}-{node}")), process }
+}
+
+/// Adds what `runs` show to the verdict on a program that is not known to work.
+pub(crate) fn explain(verdict: &mut Verdict, runs: &Runs) {
+    if verdict.readiness == Readiness::Ready || verdict.cause.is_some() {
+        return;
+    }
+    // The query has only timed out, which by itself proves nothing.
+    if let Some(stall) = runs.process.and_then(|process| process.stall) {
+        verdict.readiness = Readiness::NotReady(format!("its process {}", quotes::of_stall(stall)));
+    }
+    verdict.evidence = facts(runs);
+}
+
+/// Returns the evidence, most telling first.
+pub(crate) fn facts(runs: &Runs) -> Vec<String> {
+    let mut facts = Vec::new();
+    // A unit in a crash loop alternates between the other states.
+    if matches!(&*runs.unit_state, "inactive" | "failed") {
+        facts.push(format!("{KUBELET} is {}", runs.unit_state));
+    }
+    let has_recovered = runs.process.is_some_and(|process| process.age > UNTIL_FAILURE_RECURS);
+    if let Some(last) = &runs.last
+        && last.ending != Ending::Clean
+        && !has_recovered
+    {
+        let ending = format!("Its last run {}", quotes::of_ending(&last.ending));
+        facts.push(match (&last.ending, quotes::of_kubernetes(&last.log)) {
+            (Ending::Status(_), Some(error)) => format!("{ending}: {error}"),
+            _ => ending,
+        });
+    }
+    facts.extend(runs.kubelet_line.as_deref().map(quotes::of_kubelet));
+    facts.extend(quotes::of_kubernetes(&runs.log).map(|error| format!("It logged: {error}")));
+    facts
+}
+
+/// Returns true if a process has just started, and the API has no report from after that. The
+/// report on its predecessor would let a change pass that has broken the node.
+pub(crate) fn awaits_report(runs: &Runs, reported: Option<i64>, now: i64) -> bool {
+    let Some(process) = runs.process else { return false };
+    if process.age >= UNTIL_REPORTS_ARE_CURRENT {
+        return false;
+    }
+    reported.is_none_or(|time| time + START_TOLERANCE < before(now, process.age))
+}
+
+/// Returns the Unix time that was `ago` before `now`.
+pub(crate) fn before(now: i64, ago: Duration) -> i64 {
+    now.saturating_sub_unsigned(ago.as_secs())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::world::RunningProcess;
+
+    use super::*;
+
+    #[test]
+    fn report_on_the_previous_process_does_not_count() {
+        for (age, reported, awaits) in [
+            (20, Some(900), true),
+            (20, None, true),
+            (20, Some(985), false),
+            (70, Some(900), false),
+        ] {
+            let process = RunningProcess { age: Duration::from_secs(age), stall: None };
+            let runs = Runs { process: Some(process), ..Runs::default() };
+            assert_eq!(awaits_report(&runs, reported, 1000), awaits, "{age} {reported:?}");
+        }
+    }
+}

@@ -1,0 +1,284 @@
+//! Whether Kubernetes works on a node, and which [`NodeState`] it is in. This one observation
+//! serves `status`, plans, the check of a saved plan, and the [`gate`] between the nodes of a
+//! rollout.
+//!
+//! It needs only the node's host: the node's name, its role, the endpoint and the credentials all
+//! come from the files there. So it is the same without a state, and no other host can delay it.
+
+mod evidence;
+pub(crate) mod gate;
+mod leases;
+pub mod nodes;
+pub(crate) mod observe;
+pub(crate) mod probes;
+mod state;
+mod unfinished;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_engine::world::{Ask, Host, Reply};
+use serde::{Deserialize, Serialize};
+use serde_json::Value as Json;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::kubeadm::api::response::why_unusable;
+use crate::kubeadm::api::{client, request};
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::declared::ANONYMOUS_PROBES;
+use crate::kubeadm::spec::paths::ADMIN_CONF;
+
+pub(crate) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, explain_node, observe};
+pub(crate) use self::state::NodeSigns;
+pub use self::state::NodeState;
+pub use self::unfinished::UnfinishedChanges;
+
+/// How long a report in the API may still be about the previous process. The controller manager
+/// marks a silent node after 50 seconds (`--node-monitor-grace-period`).
+const UNTIL_REPORTS_ARE_CURRENT: Duration = Duration::from_secs(60);
+
+/// Something that has to work on a node. A part can be the cause of a failure of a later one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Part {
+    /// The kubelet responds.
+    Kubelet,
+    /// The node's API server passes its probes, and the kubelet finds it ready.
+    ApiServer,
+    /// The control plane endpoint answers from the node.
+    Endpoint,
+    /// Like [`Part::ApiServer`], and its credentials would let it lead.
+    ControllerManager,
+    /// Like [`Part::ControllerManager`].
+    Scheduler,
+    /// The Node object is ready, or only lacks a CNI that nobody has installed.
+    Node,
+    /// The Node object reports no pressure on its disk, memory or process IDs.
+    Resources,
+    /// The controller manager of some node renews the lease.
+    Controllers,
+    /// The scheduler of some node renews the lease.
+    Scheduling,
+}
+
+/// A set of parts.
+pub type Parts = BTreeSet<Part>;
+
+impl Part {
+    /// All parts, in order.
+    pub const ALL: [Part; 9] = [
+        Part::Kubelet,
+        Part::ApiServer,
+        Part::Endpoint,
+        Part::ControllerManager,
+        Part::Scheduler,
+        Part::Node,
+        Part::Resources,
+        Part::Controllers,
+        Part::Scheduling,
+    ];
+
+    /// Returns its name in messages, in JSON and in attributes.
+    pub fn name(self) -> &'static str {
+        match self {
+            Part::Kubelet => "kubelet",
+            Part::ApiServer => Component::ApiServer.name(),
+            Part::Endpoint => "endpoint",
+            Part::ControllerManager => Component::ControllerManager.name(),
+            Part::Scheduler => Component::Scheduler.name(),
+            Part::Node => "node",
+            Part::Resources => "resources",
+            Part::Controllers => "controllers",
+            Part::Scheduling => "scheduling",
+        }
+    }
+
+    /// Returns the part with this [name](Part::name).
+    pub fn named(name: &str) -> Option<Part> {
+        Part::ALL.into_iter().find(|part| part.name() == name)
+    }
+
+    /// Returns true if the part belongs to the cluster, so that its failure says nothing about the
+    /// node that observes it.
+    pub fn is_shared(self) -> bool {
+        matches!(self, Part::Endpoint | Part::Controllers | Part::Scheduling)
+    }
+
+    /// Returns the part that stands for a component's process.
+    pub(crate) fn of(component: Component) -> Part {
+        match component {
+            Component::ApiServer => Part::ApiServer,
+            Component::ControllerManager => Part::ControllerManager,
+            Component::Scheduler => Part::Scheduler,
+        }
+    }
+
+    /// Returns the part that stands for a component's lease. API servers elect no leader.
+    pub(crate) fn lease_of(component: Component) -> Option<Part> {
+        match component {
+            Component::ApiServer => None,
+            Component::ControllerManager => Some(Part::Controllers),
+            Component::Scheduler => Some(Part::Scheduling),
+        }
+    }
+}
+
+/// Whether a part works.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Readiness {
+    /// It does.
+    Ready,
+    /// It does not, for this reason.
+    NotReady(String),
+    /// The query failed, for this reason.
+    Unknown(String),
+}
+
+impl Readiness {
+    /// Interprets an API server's response to `/readyz`.
+    fn of(reply: &Reply) -> Readiness {
+        match reply {
+            Reply::Http { status: 200, .. } => Readiness::Ready,
+            _ if client::lacks_rbac_rules(reply) => {
+                Readiness::NotReady("it has not loaded its RBAC rules from etcd".to_owned())
+            }
+            Reply::Http { status: 401, .. } => {
+                Readiness::Unknown(format!("it rejects {ADMIN_CONF} with status 401"))
+            }
+            Reply::Http { status, body } => {
+                Readiness::NotReady(format!("/readyz returns {}", probes::describe(*status, body)))
+            }
+            Reply::Absent => Readiness::NotReady("it is not listening".to_owned()),
+            _ => Readiness::unknown(reply),
+        }
+    }
+
+    /// Says why a reply does not have what was asked for.
+    fn unknown(reply: &Reply) -> Readiness {
+        Readiness::Unknown(why_unusable(reply))
+    }
+
+    /// Returns the reason, if the part is known not to work.
+    pub fn failure(&self) -> Option<&str> {
+        match self {
+            Readiness::NotReady(why) => Some(why),
+            Readiness::Ready | Readiness::Unknown(_) => None,
+        }
+    }
+}
+
+/// A cause that no amount of waiting removes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cause {
+    /// The component rejects the kubelet's anonymous probes, so the kubelet will kill it.
+    ProbeRejected,
+    /// The component starts its work once it is elected, and fails at that.
+    ExitsAsLeader,
+}
+
+impl Cause {
+    /// Returns what to do about it.
+    pub fn advice(self) -> &'static str {
+        match self {
+            Cause::ProbeRejected => ANONYMOUS_PROBES,
+            Cause::ExitsAsLeader => {
+                "Correct what its log names. A node on standby can have the same fault, which \
+                 shows only once that node is elected."
+            }
+        }
+    }
+}
+
+/// What is known about one part.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Verdict {
+    /// Whether it works.
+    pub readiness: Readiness,
+    /// The cause of its failure, if that is certain.
+    pub cause: Option<Cause>,
+    /// What the host knows about its failure, most telling first. Each is a sentence without its
+    /// period.
+    pub evidence: Vec<String>,
+}
+
+impl From<Readiness> for Verdict {
+    fn from(readiness: Readiness) -> Verdict {
+        Verdict { readiness, cause: None, evidence: Vec::new() }
+    }
+}
+
+impl Verdict {
+    /// Returns the reason and the best evidence in one line, or `None` if the part works.
+    pub fn summary(&self) -> Option<String> {
+        let (Readiness::NotReady(why) | Readiness::Unknown(why)) = &self.readiness else {
+            return None;
+        };
+        Some(match self.evidence.first() {
+            Some(fact) => format!("{why}. {fact}"),
+            None => why.clone(),
+        })
+    }
+}
+
+/// What a host reports about Kubernetes. It contains no credentials.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct NodeHealth {
+    /// The name of its Node object, or `None` if kubeadm has not made the host a node.
+    pub name: Option<String>,
+    /// The URL of the control plane endpoint.
+    pub endpoint: Option<String>,
+    /// Whether its API server serves, and will be left running. `None` without a manifest.
+    pub api_server: Option<Readiness>,
+    /// True if a CNI has put its configuration on the host.
+    pub has_cni_config: bool,
+    /// True while `kubeadm init` has not succeeded on it.
+    pub is_initializing: bool,
+    /// What earlier runs have left unfinished on it.
+    pub unfinished: UnfinishedChanges,
+    /// The parts that the node has.
+    pub parts: BTreeMap<Part, Verdict>,
+}
+
+/// Observes a node. See [`NodeHealth::of`].
+pub fn ask(host: &Host) -> Ask {
+    request::ask(host, &Purpose::OneNode)
+}
+
+impl NodeHealth {
+    /// Decodes the reply to [`ask`].
+    pub fn of(reply: &Reply) -> Option<NodeHealth> {
+        let Reply::Message(bytes) = reply else { return None };
+        serde_json::from_slice(bytes).ok()
+    }
+
+    /// Returns the parts that are not known to work, for which a later change is not to blame.
+    pub fn excused(&self) -> Parts {
+        self.parts.keys().copied().filter(|part| !self.works(*part)).collect()
+    }
+
+    /// Returns true if a part is known to work.
+    pub fn works(&self, part: Part) -> bool {
+        self.parts.get(&part).is_some_and(|verdict| verdict.readiness == Readiness::Ready)
+    }
+}
+
+/// Converts a timestamp of the API to Unix time.
+fn unix_time(field: &Json) -> Option<i64> {
+    Some(OffsetDateTime::parse(field.as_str()?, &Rfc3339).ok()?.unix_timestamp())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failed_query_does_not_count_as_not_ready() {
+        let http = |status| Reply::Http { status, body: b"".as_slice().into() };
+        for reply in [http(401), Reply::failed("timed out"), Reply::Value("no file".into())] {
+            assert!(matches!(Readiness::of(&reply), Readiness::Unknown(_)), "{reply:?}");
+        }
+        for reply in [http(403), http(500), Reply::Absent] {
+            assert!(matches!(Readiness::of(&reply), Readiness::NotReady(_)), "{reply:?}");
+        }
+    }
+}

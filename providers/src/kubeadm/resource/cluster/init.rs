@@ -1,0 +1,153 @@
+//! Runs `kubeadm init` in two parts, and checks the endpoint between them.
+//!
+//! kubeadm's later phases reach the API server through `control_plane_endpoint`. If that is dead,
+//! they time out after minutes, and blame the kubelet. It cannot be checked any earlier, because a
+//! load balancer or a virtual IP may answer only once an API server is ready.
+
+use std::time::Duration;
+
+use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::world::{Host, Op, Reply, Step};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::host::steps;
+use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::commands::node::{self, Options};
+use crate::kubeadm::resource::node_config;
+use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
+use crate::kubeadm::turn::restart;
+use crate::kubelet::failure_log;
+
+/// The phases that start the control plane.
+const LOCAL_PHASES: [&str; 6] =
+    ["preflight", "certs", "kubeconfig", "etcd", "control-plane", "kubelet-start"];
+/// The phases that need it to run.
+const LATER_PHASES: [&str; 8] = [
+    "wait-control-plane",
+    "upload-config",
+    "upload-certs",
+    "mark-control-plane",
+    "bootstrap-token",
+    "kubelet-finalize",
+    "addon",
+    "show-join-command",
+];
+/// Longer than the four minutes that kubeadm gives a control plane.
+const START_LIMIT: Duration = Duration::from_secs(300);
+/// The time for a load balancer's health checks to find the API server.
+const ENDPOINT_LIMIT: Duration = Duration::from_secs(20);
+
+#[derive(Serialize, Deserialize)]
+enum Awaited {
+    FirstApiServer,
+    Endpoint(String),
+}
+
+/// A run of `kubeadm init`.
+pub(super) struct Init<'a> {
+    pub host: &'a Host,
+    pub node_name: &'a str,
+    pub endpoint: &'a str,
+    pub options: &'a Options,
+    /// The phases that neither part runs.
+    pub skipped: &'a [&'a str],
+    pub is_retry: bool,
+}
+
+impl Init<'_> {
+    pub fn steps(&self) -> [Step; 4] {
+        let Init { host, options, is_retry, .. } = *self;
+        let later = self.skipping(&LATER_PHASES);
+        let skip_local = format!("--skip-phases={}", self.skipping(&LOCAL_PHASES).join(","));
+        [
+            options.kubeadm(host, ["init", INIT_CONFIG], &later, is_retry),
+            self.until_api_server_is_ready(),
+            self.until_endpoint_answers(),
+            node::command(host, &["kubeadm", "init", &skip_local, "--config", INIT_CONFIG]),
+        ]
+    }
+
+    fn skipping(&self, phases: &[&'static str]) -> Vec<&str> {
+        let mut skipped = self.skipped.to_vec();
+        skipped.extend(phases.iter().filter(|phase| !self.skipped.contains(phase)));
+        skipped
+    }
+
+    fn until_api_server_is_ready(&self) -> Step {
+        let host = self.host;
+        let pod = format!("{API_SERVER}-{}", self.node_name);
+        let wait = Op::Await {
+            condition: json!(Awaited::FirstApiServer),
+            what: "the API server is ready".to_owned(),
+            asks: vec![
+                node::process(host, &[API_SERVER]),
+                client::readiness(host),
+                steps::ask(host, failure_log::query(Some(&pod))),
+            ],
+            progress: Vec::new(),
+            limit: START_LIMIT,
+            retry: None,
+        };
+        Step::on(host, wait)
+    }
+
+    fn until_endpoint_answers(&self) -> Step {
+        let route = Route::Kubeconfig(ADMIN_CONF.to_owned());
+        let wait = Op::Await {
+            condition: json!(Awaited::Endpoint(self.endpoint.to_owned())),
+            what: format!("{} reaches the API server", self.endpoint),
+            asks: vec![client::get(self.host, route, "/readyz")],
+            progress: Vec::new(),
+            limit: ENDPOINT_LIMIT,
+            retry: None,
+        };
+        Step::on(self.host, wait)
+    }
+}
+
+/// Evaluates a wait of [`Init::steps`]. Returns `None` for other steps.
+pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    let Op::Await { condition, .. } = &step.op else { return None };
+    Some(match Awaited::deserialize(condition).ok()? {
+        Awaited::FirstApiServer => api_server_status(step, replies),
+        Awaited::Endpoint(endpoint) => endpoint_status(&endpoint, replies),
+    })
+}
+
+fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let [process, _, log @ ..] = replies else {
+        return WaitStatus::Pending("the host's reply is incomplete".to_owned());
+    };
+    match node_config::unless_crashing(restart::has_started(&replies[..2]), process, log) {
+        // There is nothing to roll back, and the next start may work, as after a timeout of etcd.
+        WaitStatus::Failed(why) => WaitStatus::Failing(why),
+        // Until it is ready, the kubelet logs only that it cannot reach it.
+        status if node::runs(process) => status,
+        status => failure_log::explained(status, step, replies),
+    }
+}
+
+fn endpoint_status(endpoint: &str, replies: &[Reply]) -> WaitStatus {
+    let cause = match replies {
+        // The server has a certificate of this cluster's CA.
+        [Reply::Http { .. }] => return WaitStatus::Met,
+        [Reply::Failed(failure)] => failure.message.as_str(),
+        [Reply::Value(why)] => why.as_str().unwrap_or_default(),
+        _ => "nothing accepts connections there",
+    };
+    let why = format!(
+        "the API server is ready, but `control_plane_endpoint` {endpoint} does not reach it: \
+         {cause}"
+    );
+    let advice = help!(
+        "The API server keeps running. Make the endpoint forward TCP to port 6443 of the nodes, \
+         also for connections from the nodes themselves. examples/virtual-ip needs no load \
+         balancer.\nIf the endpoint of a new cluster is wrong, correct it, and run this as root on \
+         the node:\n  cd /etc/kubernetes && rm *admin.conf kubelet.conf pki/apiserver.* \
+         manifests/kube-apiserver.yaml\nTo continue, run: {}",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
+    WaitStatus::Advised(Box::new(WaitStatus::Pending(why)), advice)
+}

@@ -1,0 +1,488 @@
+//! `kubeadm_join`: a worker or control plane node of a `kubeadm_cluster`.
+//!
+//! The bootstrap token is generated at apply time and never appears in the state, a plan or a
+//! command line. Both hosts hold it briefly in a root-only file. A control plane node gets the keys
+//! from the state, and the declared files. kubeadm reads the settings from the cluster, so the
+//! declared ones are uploaded first, unless they are [untried](crate::kubeadm::safety::untried_settings). That node
+//! must already have the etcd CA certificate and its own etcd client certificate.
+
+pub(crate) mod registered;
+mod reregistration;
+
+use std::sync::LazyLock;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    WaitStatus,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
+use zeroize::Zeroizing;
+
+use self::registered::Registered;
+use super::cluster::{self, Captured, ControlPlaneAttrs};
+use super::external_etcd::ca_key;
+use super::readiness::NewNode;
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::{Given, Names, attributes};
+use crate::host::facts::Facts;
+use crate::host::files;
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kubeadm::commands::binaries;
+use crate::kubeadm::commands::node::{self, Options};
+use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
+use crate::kubeadm::spec::registration::{Flags, Registration, RegistrationAttrs};
+use crate::kubeadm::turn::restart;
+use crate::tls::random_hex;
+use crate::{attrs, import_id};
+
+/// The node's `JoinConfiguration`.
+const JOIN_CONFIG: &str = "/etc/kubernetes/kubeadm-join.yaml";
+
+attributes! {
+    /// The attributes of a node.
+    struct Node {
+        /// The host, a `data.host`.
+        required host: ManagedHost,
+        // Validating the hostname would not help, because the name of another node is valid too.
+        /// The node name. It has no default, because removing the node deletes the Node object of
+        /// that name, and a compromised host could report the hostname of another node.
+        required node_name: String,
+        /// The `kubeadm_cluster`. The node is a control plane node if that resource lists its name,
+        /// and otherwise a worker.
+        required cluster: Given<Option<Value>> [write_only().may_be_sensitive()],
+        /// The IP address that a new node registers, if one of its interfaces has it.
+        optional address: Option<String> [write_only()] = None,
+        /// The flags that kubeadm or the operator has given to the kubelet.
+        computed found_flags: Option<Flags> [volatile()],
+        /// True if its Node object is gone, or lacks the role of a control plane node.
+        computed unregistered: Option<bool> [volatile()],
+        /// For a worker, the host of the control plane node through which it leaves.
+        computed via: Option<ManagedHost> [bookkeeping()],
+        /// True for a control plane node.
+        computed control_plane: Option<bool>,
+    }
+}
+
+/// The resource type `kubeadm_join`.
+#[derive(Debug)]
+pub struct KubeadmJoin;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let about = "A node of a Kubernetes cluster, set up by `kubeadm join`.";
+    Schema::new("kubeadm_join", 0, about, [Node::schema(), RegistrationAttrs::schema()].concat())
+});
+
+impl Resource for KubeadmJoin {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
+        let name = Node::read(config)?.node_name;
+        if id == name {
+            return Ok(config.clone());
+        }
+        let detail = format!("The configured node name is {name}, not {id}.");
+        let help = "Use the node name shown by `kubectl get nodes` as the import ID.";
+        Err(import_id::refused(detail, help))
+    }
+
+    /// The kubeconfig may embed the node's private key, so no reply has its content.
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        let Some(host) = Node::of(attrs).host() else { return Vec::new() };
+        let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), registered::ask_flags(&host)];
+        asks.extend(node_host(attrs).iter().flat_map(reregistration::asks));
+        asks
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
+        if has_kubeconfig || files::is_on_directory_host(attrs) {
+            let flags = Node::found_flags(replies.get(1).and_then(registered::flags_in));
+            let is_unregistered = match (node_host(attrs), replies) {
+                (Some(node), [_kubeconfig, _flags, rest @ ..]) => {
+                    reregistration::is_needed(&node, rest)
+                }
+                _ => false,
+            };
+            let seen = [flags, Node::unregistered(is_unregistered.then_some(true))];
+            Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
+        } else {
+            Seen::Absent
+        }
+    }
+
+    fn expected(&self, stored: Value) -> Value {
+        attrs::with(&stored, [Node::found_flags(None), Node::unregistered(None)])
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        let node = Node::read(request.proposed)?;
+        let cluster_object = cluster_of(request.config);
+        let cluster = ControlPlaneAttrs::read(cluster_object)?;
+        let is_control_plane = cluster.nodes.contains_key(&node.node_name);
+        let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
+        let found = Node::found_flags(Node::of(request.proposed).found_flags());
+        let computed = [
+            Node::via(leaves_via),
+            Node::control_plane(is_control_plane),
+            found,
+            Node::unregistered(None),
+        ];
+        let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
+
+        for name in RegistrationAttrs::NAMES {
+            if attrs::any_unknown(request.proposed, &[name]) {
+                return Err(<String as attrs::typed::Attribute>::refusal(name));
+            }
+        }
+        if let Some(prior) = request.prior {
+            if node.must_rejoin(&Node::read(prior)?, is_control_plane) {
+                planned.replace = Some("its host, role or node name changes".to_owned());
+            } else {
+                converge(request, prior, cluster.via.as_deref(), &mut planned)?;
+            }
+            return Ok(planned);
+        }
+        // Nothing runs on a directory host.
+        if node.host.is_dir() {
+            return Ok(planned);
+        }
+        // The bootstrap token is created through a running API server.
+        let Some(via) = cluster.via else {
+            return Err(node.cannot_join("no node is known to have an API server"));
+        };
+        // A replacement first removes the old node, and with it the API server on `via`.
+        let replaced_host = request.replaced.and_then(|replaced| Node::of(replaced).host());
+        if replaced_host.is_some_and(|host| host.is_same_machine(&via)) {
+            return Err(node.cannot_join("it would have to join through itself"));
+        }
+        // `kubeadm init` sets up that node.
+        if is_control_plane && via.is_same_machine(&node.host) {
+            return Ok(planned);
+        }
+        // The host may belong to another cluster, whose keys and kubeconfig a join would overwrite.
+        // After an interrupted join, the files on it are from that join.
+        if request.found.is_some() && !request.in_flight {
+            return Err(unknown_node(&node.host));
+        }
+        let keys = if is_control_plane { node.key_files(request.config)? } else { Vec::new() };
+        planned.steps = node.join(request, &via, &keys)?;
+        // The raw value, because it is unknown if the same run captures the keys.
+        planned.unseals = cluster_object.attr(Names::<Captured>::sealed_keys).cloned();
+        Ok(planned)
+    }
+
+    /// `rollout/removal.rs` adds the drain, and the deletion of the Node object.
+    ///
+    /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
+    /// certificates and data of an etcd member on the same host.
+    fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
+        let Ok(node) = Node::read(request.prior) else { return Vec::new() };
+        // Nothing runs on a directory host.
+        if node.host.is_dir() {
+            return Vec::new();
+        }
+        let mut steps = Vec::new();
+        // Only a worker has `via`.
+        if let Some(recorded_via) = &node.via {
+            // The cluster may have chosen another node while this one was unreachable.
+            let mut clusters = request.spanning.iter();
+            let current_via = clusters.find_map(|cluster| ControlPlaneAttrs::of(cluster).via());
+            let via = current_via.as_ref().unwrap_or(recorded_via);
+            // An interrupted join may have left its bootstrap token there.
+            steps.push(files::remove(via, &node.token_file()));
+        }
+        if node.control_plane == Some(true) {
+            steps.extend(node::remove_control_plane(&node.host));
+        } else {
+            steps.extend(node::remove_node(&node.host));
+        }
+        steps.push(files::remove(&node.host, CA));
+        steps.push(files::remove(&node.host, JOIN_CONFIG));
+        steps.push(Step::on(&node.host, Op::RemoveDir { path: format!("{}/pki", paths::DIR) }));
+        steps
+    }
+
+    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        if let Some(new_node) = NewNode::of_gate(step) {
+            new_node.status(replies)
+        } else if restart::is_wait(step) {
+            restart::awaited(step, replies)
+        } else {
+            registered::status(step, replies)
+                .or_else(|| reregistration::status(step, replies))
+                .or_else(|| node::status(step, replies))
+                .unwrap_or_else(WaitStatus::unevaluated)
+        }
+    }
+
+    /// Fills in the files that the plan left unknown: the unsealed keys, and kubeadm's
+    /// configurations with a new bootstrap token. So a saved plan has neither in plaintext.
+    fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
+        let Planned { after, mut steps, .. } = request.planned;
+        if !steps.iter().any(node::sets_up_node) {
+            return Ok(Realized { after, steps });
+        }
+        let node = Node::read(&after)?;
+        let cluster_object = cluster_of(&request.config);
+        let Some(capture) = cluster::unseal(cluster_object, env)? else {
+            return Err(node.cannot_join("the keys are not captured"));
+        };
+        let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
+        let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
+        let ControlPlaneAttrs { nodes, endpoints, via, .. } =
+            ControlPlaneAttrs::read(cluster_object)?;
+        let socket = Options::of(cluster_object).cri_socket();
+        let control_plane = nodes.get(&node.node_name);
+        let registration = Registration::of(&after);
+        let address = Node::of(&request.config).address();
+        let facts = Facts::about(&request.config);
+        let settings = NodeSettings {
+            name: Some(&node.node_name),
+            // Any address, even an empty one, makes the node join as a control plane node.
+            advertise_address: control_plane.map(|listed| listed.address.as_deref().unwrap_or("")),
+            cri_socket: socket.as_deref(),
+            taints: registration.taints(),
+            kubelet_flags: registration.flags_of_new_node(address.as_deref(), facts),
+        };
+        // The node trusts only an API server with this CA.
+        let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
+        let mut files = capture.keys.files();
+        files.extend(Declared::of(cluster_object)?.texts());
+        files.extend(cluster::encryption::file_for(&steps, cluster_object, env)?);
+        let declared =
+            cluster::declared_settings(cluster_object, &capture.keys, &capture.settings)?;
+        // Before 1.34, the upload also annotates the Node object of the host that it runs on.
+        let via_node = nodes.iter().find(|(_, listed)| Some(&listed.host) == via.as_ref());
+        let via_settings = NodeSettings {
+            name: via_node.map(|(name, _)| name.as_str()),
+            advertise_address: via_node.and_then(|(_, listed)| listed.address.as_deref()),
+            cri_socket: socket.as_deref(),
+            ..NodeSettings::default()
+        };
+        let token_config =
+            declared.token_config(&via_settings, &ExternalEtcd::new(endpoints), &token);
+        files.insert(node.token_file(), token_config);
+        let join_config = declared.join_config(&settings, &token, &ca_hashes);
+        files.insert(JOIN_CONFIG.into(), join_config);
+        node::fill(&mut steps, &files)?;
+        Ok(Realized { after, steps })
+    }
+}
+
+/// Plans for a node that has joined, and that stays.
+fn converge(
+    request: &PlanRequest<'_>,
+    prior: &Value,
+    via: Option<&Host>,
+    planned: &mut Planned,
+) -> Result<(), Refusal> {
+    // A restore changes no node that runs, and an edit must not block it.
+    if request.is_part_of_restore {
+        let Registration { taints, kubelet_flags } = Registration::of(prior);
+        let recorded =
+            [RegistrationAttrs::taints(taints), RegistrationAttrs::kubelet_flags(kubelet_flags)];
+        planned.after = attrs::with(&planned.after, recorded);
+        return Ok(());
+    }
+    let Some(node) = node_host(&planned.after) else { return Ok(()) };
+    let registered = Registered {
+        node,
+        via,
+        recorded: Registration::of(prior),
+        wanted: Registration::of(request.proposed),
+        found: Node::of(prior).found_flags(),
+    };
+    if Node::of(prior).unregistered() == Some(true)
+        && let Some(via) = via
+    {
+        registered.repair(via, planned);
+    }
+    registered.converge(planned)
+}
+
+/// Returns the name and the host of a `kubeadm_join` object that is a worker.
+pub(crate) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
+    let node = Node::of(object);
+    if node.control_plane() == Some(true) {
+        return None;
+    }
+    Some((node.node_name()?, node.host()?))
+}
+
+/// Returns the name of a `kubeadm_join` object that is a control plane node.
+pub(crate) fn control_plane_name(object: &Value) -> Option<String> {
+    let node = Node::of(object);
+    if node.control_plane() == Some(true) { node.node_name() } else { None }
+}
+
+/// Returns the node of a `kubeadm_join` object, unless it is on a directory host.
+pub(crate) fn node_host(object: &Value) -> Option<NodeHost> {
+    let node = Node::of(object);
+    let host = node.host().filter(|host| !host.is_dir())?.into_host();
+    Some(NodeHost {
+        name: node.node_name()?,
+        host,
+        is_control_plane: node.control_plane() == Some(true),
+    })
+}
+
+/// Returns the name of a `kubeadm_join` object that is declared to have no taints.
+pub(crate) fn untainted_name(object: &Value) -> Option<String> {
+    if Registration::of(object).taints?.is_empty() { Node::of(object).node_name() } else { None }
+}
+
+fn cluster_of(config: &Value) -> &Value {
+    config.attr(Names::<Node>::cluster).unwrap_or(&Value::NULL)
+}
+
+impl Node {
+    /// Returns true if the node differs from `prior` in what kubeadm cannot change after a join.
+    fn must_rejoin(&self, prior: &Node, is_control_plane: bool) -> bool {
+        let changes_host = !prior.host.is_same_machine(&self.host);
+        let changes_name = prior.node_name != self.node_name;
+        // An imported node has no recorded role.
+        let changes_role = prior.control_plane.is_some_and(|was| was != is_control_plane);
+        changes_host || changes_name || changes_role
+    }
+
+    /// Returns the files that a control plane node needs before it joins.
+    ///
+    /// # Errors
+    /// Fails if the node could get other keys or another version than the running nodes have.
+    fn key_files(&self, config: &Value) -> Result<Vec<String>, Refusal> {
+        let Some(joining) = ControlPlaneAttrs::of(cluster_of(config)).joining() else {
+            return Err(self.cannot_join("the other nodes were not read"));
+        };
+        // The keys in the state may be outdated. An API server that has other keys than the rest
+        // rejects their tokens, and cannot decrypt their data.
+        if let Some(why) = &joining.obstacle {
+            return Err(self.cannot_join(why));
+        }
+        let declared = Declared::known(cluster_of(config))?;
+        // All nodes need it at one path, because the ConfigMap has only one.
+        if let Some(path) = &joining.encryption_file
+            && encryption_destination(path, declared.encryption_file()) != *path
+        {
+            return Err(self.cannot_join(&format!(
+                "the other nodes have their encryption configuration in {path:?}, where Quorate \
+                 writes it only if `apiServer` in `cluster_configuration` declares that path"
+            )));
+        }
+        let encryption_file = declared.managed_encryption_file().or(joining.encryption_file);
+        let keys = PKI.map(str::to_owned).into_iter().chain(encryption_file);
+        Ok(keys.chain(declared.files.into_keys()).chain(declared.captured_files).collect())
+    }
+
+    /// Returns a path of the node's own, because several nodes may join through one host at once.
+    fn token_file(&self) -> String {
+        format!("{}/kubeadm-token-{}.yaml", paths::DIR, self.node_name.replace('/', ""))
+    }
+
+    /// Returns the steps that join the node with a new bootstrap token from the control plane node
+    /// `via`. `keys` are the [`Node::key_files`], and are empty for a worker.
+    fn join(
+        &self,
+        request: &PlanRequest<'_>,
+        via: &Host,
+        keys: &[String],
+    ) -> Result<Vec<Step>, Refusal> {
+        let host = &self.host;
+        let token_file = &*self.token_file();
+        let is_retry = request.in_flight;
+        let is_control_plane = !keys.is_empty();
+        let options = Options::read(cluster_of(request.config))?.despite(request.missing);
+
+        let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
+        let declared_version =
+            ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
+        steps.extend(binaries::activate(host, declared_version.as_deref()));
+        steps.push(self.until_ready_for_kubeadm(cluster_of(request.config))?);
+        // kubeadm rejects the name of a Node that still counts as ready.
+        let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
+        if was_node {
+            steps.push(node::delete(via, &self.node_name));
+        }
+
+        // The token is passed in a file, because every user of the host can read a command line.
+        steps.push(node::write(via, token_file, Content::Unknown));
+        steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token_file]));
+        if is_control_plane {
+            // The ConfigMaps may lack the version or the encryption that the API servers have, and
+            // may have settings that are not declared.
+            let upload =
+                ["kubeadm", "init", "phase", "upload-config", "all", "--config", token_file];
+            steps.push(node::command(via, &upload));
+        }
+        steps.push(files::remove(via, token_file));
+
+        // A rebuild may have begun on this host, and moved to another when it went off. While this
+        // file exists, the node counts as new.
+        if is_control_plane {
+            steps.push(node::command(host, &["rm", "-rf", paths::INIT_CONFIG]));
+        }
+        for path in keys {
+            steps.push(node::write(host, path, Content::Unknown));
+        }
+        steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
+        steps.push(node::enable_kubelet(host));
+        steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], is_retry));
+        // That file contains the token too.
+        steps.push(files::remove(host, JOIN_CONFIG));
+        if is_control_plane {
+            steps.push(restart::until_ready(host));
+            if is_retry {
+                steps.extend(restart::after_repeated_setup(host));
+            }
+        }
+        Ok(steps)
+    }
+
+    fn until_ready_for_kubeadm(&self, cluster: &Value) -> Result<Step, Refusal> {
+        let version = ControlPlaneAttrs::of(cluster).joining().and_then(|joining| joining.version);
+        Ok(NewNode::of(cluster, &self.node_name, version)?.gate(&self.host))
+    }
+
+    fn cannot_join(&self, why: &str) -> Refusal {
+        let detail = format!("{} cannot join: {why}.", self.node_name);
+        let help = "Fix that, or apply without this node first, and add it afterward.";
+        Diagnostic::error("Node cannot join the cluster", detail).help(help).into()
+    }
+}
+
+fn unknown_node(host: &Host) -> Refusal {
+    let detail = format!("{host} is already a Kubernetes node, but it is not in this state.");
+    let help = "Import it using its node name as the ID, or choose another host.";
+    Refusal::of("host", Diagnostic::error("Host is already a Kubernetes node", detail).help(help))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::provider::schema::Role;
+    use quorate_engine::world::{Query, WantContent};
+
+    use super::*;
+    use crate::testing::host_value;
+
+    #[test]
+    fn no_reply_has_the_kubeconfig() {
+        let asks = KubeadmJoin
+            .look(&Value::object([("host", host_value("node1")), ("node_name", "node1".into())]));
+        let [kubeconfig, flags, _kubelet, _object] = &asks[..] else { panic!("{asks:?}") };
+        assert!(matches!(kubeconfig.query, Query::File { content: WantContent::Never, .. }));
+        assert!(matches!(&flags.query, Query::File { path, .. } if path.ends_with("flags.env")));
+    }
+
+    #[test]
+    fn host_cannot_choose_the_node_that_is_deleted() {
+        let name = Node::schema().into_iter().find(|attr| attr.name == "node_name").unwrap();
+        assert!(matches!(name.role, Role::Required));
+    }
+}

@@ -1,0 +1,107 @@
+//! Registers a node again whose Node object is gone: after a restore of a snapshot from before its
+//! join, after a removal that was begun and then reverted, or after `kubectl delete node`.
+//!
+//! A kubelet creates its Node only when it starts, and without what kubeadm has added to it.
+//! (kubelet, `registerWithAPIServer`; kubeadm, the phase `mark-control-plane`)
+
+use std::time::Duration;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::{Planned, WaitStatus};
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
+
+use super::registered::Registered;
+use crate::host::{steps, unit};
+use crate::kube::node_marks::{self, NodeMarks};
+use crate::kube::taint::TaintChange;
+use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::drain::NodeEdit;
+use crate::kubeadm::api::request;
+use crate::kubeadm::api::response::{object_in, why_unusable};
+use crate::kubeadm::commands::node::runs;
+use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
+use crate::kubeadm::turn::restart;
+
+const REGISTERED: &str = "the kubelet has registered its node";
+const LIMIT: Duration = Duration::from_secs(120);
+
+/// Returns the queries for [`is_needed`].
+pub(crate) fn asks(node: &NodeHost) -> [Ask; 2] {
+    let kubelet = Query::Executable { name: "kubelet".to_owned() };
+    [steps::ask(&node.host, kubelet), ask_object(node)]
+}
+
+/// Queries the Node object with the kubelet's own credentials, so no other host is needed.
+fn ask_object(node: &NodeHost) -> Ask {
+    let route = Route::Kubeconfig(KUBELET_CONF.to_owned());
+    client::get(&node.host, route, &format!("/api/v1/nodes/{}", node.name))
+}
+
+/// Interprets the replies to [`asks`]. A failed query is no reason for a repair.
+pub(crate) fn is_needed(node: &NodeHost, replies: &[Reply]) -> bool {
+    let [kubelet, reply] = replies else { return false };
+    // It may need a repair by `kubeadm_node`, which a failure here would block.
+    if !runs(kubelet) {
+        return false;
+    }
+    if let Reply::Http { status: 404, .. } = reply {
+        return true;
+    }
+    // After a reboot or an interrupted repair, it would take pods like a worker.
+    node.is_control_plane && object_in(reply).is_some_and(|object| !node_marks::has_role(&object))
+}
+
+impl Registered<'_> {
+    /// Adds the steps that bring back the recorded registration, through the API server on `via`.
+    pub fn repair(&self, via: &Host, planned: &mut Planned) {
+        let NodeHost { name, host, .. } = &self.node;
+        let wait = Op::Await {
+            condition: REGISTERED.into(),
+            what: REGISTERED.to_owned(),
+            asks: vec![ask_object(&self.node)],
+            progress: Vec::new(),
+            limit: LIMIT,
+            retry: None,
+        };
+        let mark = NodeEdit::Mark(name.clone(), self.marks());
+        let mark = request::call(&mark, format!("give {name} its role and its taints"));
+        planned.steps.extend([
+            restart::until_ready(via),
+            startup::gate(host, Stop::kubelet()),
+            unit::unit(host, KUBELET, UnitVerb::Restart),
+            Step::on(host, wait),
+            Step::on(via, mark),
+        ]);
+        planned.notes.push(format!("register {name} again, which restarts its kubelet"));
+        planned.warnings.push(is_new_object(name));
+    }
+
+    fn marks(&self) -> NodeMarks {
+        let flags = self.found.as_ref();
+        NodeMarks {
+            is_control_plane: self.node.is_control_plane,
+            // None is removed, because a compromised worker can ask for this repair.
+            taints: TaintChange::between(&[], &self.taints(&self.recorded)),
+            cri_socket: flags.and_then(|flags| flags.get("container-runtime-endpoint").cloned()),
+        }
+    }
+}
+
+fn is_new_object(name: &str) -> Diagnostic {
+    let detail = format!("{name} loses the labels that you gave it, and may get another pod CIDR.");
+    let help = "Afterward, check its labels and taints. If its pods have no network, reboot it.";
+    Diagnostic::warning("Node gets a new Node object", detail).help(help)
+}
+
+/// Evaluates the wait for the Node object. Returns `None` for other steps.
+pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    if !matches!(&step.op, Op::Await { condition, .. } if condition == REGISTERED) {
+        return None;
+    }
+    Some(match replies.first().unwrap_or(&Reply::Absent) {
+        Reply::Http { status: 200, .. } => WaitStatus::Met,
+        reply => WaitStatus::Pending(why_unusable(reply)),
+    })
+}

@@ -1,0 +1,242 @@
+//! `kubeadm_node`: keeps a node's control plane components, kubelet configuration and kubeadm
+//! certificates as the configuration declares them.
+//!
+//! `kubeadm_cluster` and `kubeadm_join` set a node up with the declared settings. This resource
+//! then follows "Reconfiguring a kubeadm cluster" (kubernetes.io). A changed setting, drift and a
+//! renewal all take the same [`steps`]: back up, regenerate with kubeadm's phases, restart, wait,
+//! and roll back on failure.
+//!
+//! Each node is an object of its own, so that the state says which nodes have a setting, and so
+//! that an unreachable node holds back no other. The objects of a block change one at a time.
+
+mod encryption;
+pub(crate) mod installation;
+mod plan;
+mod steps;
+mod upgrade_stages;
+pub(crate) mod version_checks;
+pub(crate) mod versions;
+pub(crate) mod waits;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    WaitStatus,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Reply, Step};
+
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::{Given, Names, attributes};
+use crate::kubeadm::api::request;
+use crate::kubeadm::observe::condition::{Condition, Running};
+use crate::kubeadm::observe::drift::{self, Drift};
+use crate::kubeadm::observe::health::NodeState;
+use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
+use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
+use crate::{attrs, import_id, rules};
+
+pub(crate) use self::waits::unless_crashing;
+
+/// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
+/// plan whatever is not a renewal.
+const RENEW_ONLY: &str = "renew_only";
+
+attributes! {
+    /// A node.
+    pub(crate) struct NodeAttrs {
+        /// The host, a `data.host`.
+        required host: ManagedHost,
+        /// The node name.
+        required node_name: String [validated_by(rules::no_subdomain)],
+        /// The IP address of the node's API server. Null for a worker.
+        optional address: Option<String> = None,
+        /// The IP addresses of the other API servers, by the name of their host. One of them must
+        /// be ready while this node's API server restarts.
+        optional other_api_servers: BTreeMap<String, String> = [],
+        /// The client URLs of all etcd members. A worker needs none.
+        optional endpoints: Vec<String> = [],
+        /// If true, the node runs a stacked member, which its API server uses instead.
+        optional stacked: Option<bool> = None,
+        /// The Kubernetes version, whose binaries must be staged. A node that is behind is
+        /// upgraded.
+        optional kubernetes_version: Option<String> = None,
+        /// The `checksums` of that version's `data.kubernetes_release`. A node that has other
+        /// binaries of the version, such as those of packages, gets the staged ones.
+        optional binary_checksums: Given<Option<BTreeMap<String, String>>> = None,
+        /// The container runtime socket. Set this if kubeadm cannot detect it.
+        optional cri_socket: Option<String> = None,
+        /// The `kubeadm_cluster`, which has the secrets of any declared encryption keys.
+        optional cluster: Given<Option<Value>> [write_only().may_be_sensitive()] = None,
+        /// What undoes the changes that were made outside of Quorate, by the part that they affect.
+        computed drift: Option<BTreeMap<String, Vec<String>>>,
+        /// What the node has that is not declared. Null until kubeadm has set it up.
+        computed running: Option<Running> [bookkeeping()],
+        /// While the node is `stacked`, `etcd.local` of kubeadm's ConfigMap, as JSON.
+        computed local_etcd: Option<String> [bookkeeping()],
+        /// What the refresh has found.
+        computed condition: Option<Condition> [volatile()],
+        /// The configured settings as JSON, which a refresh has kubeadm check.
+        computed queried: Option<String> [volatile()],
+    }
+}
+
+/// Returns true for the object of a control plane node that kubeadm has set up.
+pub(crate) fn has_api_server(object: &Value) -> bool {
+    let node = NodeAttrs::of(object);
+    node.address().is_some() && node.running().is_some()
+}
+
+/// Returns the state in which a refresh has found a node.
+pub(crate) fn state_of(object: &Value) -> NodeState {
+    let node = NodeAttrs::of(object);
+    node.condition().unwrap_or(Condition::HEALTHY).state(node.running().is_some())
+}
+
+/// Returns true if a refresh has found that the node's API server is not ready.
+pub(crate) fn is_unready(object: &Value) -> bool {
+    NodeAttrs::of(object).condition().is_some_and(|condition| condition.is_unready)
+}
+
+/// Returns true if a refresh has found a change that an earlier run has left unfinished.
+pub(crate) fn has_unfinished_change(object: &Value) -> bool {
+    NodeAttrs::of(object).condition().is_some_and(|condition| !condition.unfinished.is_empty())
+}
+
+/// Returns the cgroup driver in the configuration of a node's kubelet.
+pub(crate) fn cgroup_driver(object: &Value) -> Option<String> {
+    NodeAttrs::of(object).running()?.cgroup_driver
+}
+
+/// The resource type `kubeadm_node`.
+#[derive(Debug)]
+pub struct KubeadmNode;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let about = "The settings and certificates of a node that kubeadm has set up.";
+    Schema::new("kubeadm_node", 0, about, [NodeAttrs::schema(), DeclaredAttrs::schema()].concat())
+});
+
+impl Resource for KubeadmNode {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        let endpoint = Names::<DeclaredAttrs>::control_plane_endpoint;
+        if attrs::is_empty(config, endpoint) {
+            return vec![attrs::invalid(endpoint, format!("A node requires `{endpoint}`."))];
+        }
+        Declared::check(config).and_then(|()| encryption::check(config)).err().into_iter().collect()
+    }
+
+    fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
+        let detail = "A plan compares a running node with the configuration without an import.";
+        Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
+    }
+
+    fn to_refresh(&self, stored: Value, config: &Value) -> Value {
+        // Nothing is configured for a node that is removed, or only renewed.
+        if config.is_null() {
+            return stored;
+        }
+        let wanted = Declared::known(config).ok();
+        let queried = wanted.and_then(|wanted| serde_json::to_string(&wanted).ok());
+        attrs::with(&stored, [NodeAttrs::queried(queried)])
+    }
+
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        let Some(host) = NodeAttrs::of(attrs).host() else { return Vec::new() };
+        if host.is_dir() {
+            return Vec::new();
+        }
+        let request = refresh_request(attrs);
+        request.map(|request| request::ask(&host, &request)).into_iter().collect()
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let unchanged = attrs::with(attrs, [NodeAttrs::queried(None)]);
+        let Some(request) = refresh_request(attrs) else { return Seen::Present(unchanged) };
+        let Some(reading) = replies.first().and_then(Reading::of) else {
+            return Seen::Present(unchanged);
+        };
+        let (drift, condition) = drift::of(&request, &reading);
+        let recorded = NodeAttrs::of(attrs).running();
+        // The host was reinstalled. But only an object that is present tells the plan of an error.
+        if recorded.is_some() && !reading.is_set_up && condition.rejection.is_none() {
+            return Seen::Absent;
+        }
+        let running = if condition.is_stopped { recorded } else { reading.running_since(recorded) };
+        let seen =
+            [NodeAttrs::drift(drift), NodeAttrs::running(running), NodeAttrs::condition(condition)];
+        let is_stacked = NodeAttrs::of(attrs).stacked() == Some(true);
+        let local_etcd = reading.local_etcd().filter(|_| is_stacked).map(NodeAttrs::local_etcd);
+        Seen::Present(attrs::with(&unchanged, seen.into_iter().chain(local_etcd)))
+    }
+
+    fn expected(&self, stored: Value) -> Value {
+        let healthy = [
+            NodeAttrs::drift(Drift::new()),
+            NodeAttrs::condition(Condition::HEALTHY),
+            NodeAttrs::queried(None),
+        ];
+        attrs::with(&stored, healthy)
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        plan::plan(request)
+    }
+
+    fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
+        let Planned { after, mut steps, .. } = request.planned;
+        encryption::fill(&mut steps, &request.config, env)?;
+        Ok(Realized { after, steps })
+    }
+
+    /// `kubeadm_join` removes the node. The declared files stay, because its components run until
+    /// then.
+    fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    /// `-replace` renews the certificates.
+    fn renews_in_place(&self) -> bool {
+        true
+    }
+
+    fn recorded_config(
+        &self,
+        object: &Value,
+        _seen: &Value,
+        _used: &[Value],
+    ) -> Result<Option<Value>, Diagnostic> {
+        let is_control_plane = NodeAttrs::of(object).address().is_some();
+        Ok(is_control_plane.then(|| attrs::with(object, [(RENEW_ONLY, true.into())])))
+    }
+
+    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        waits::status(step, replies)
+    }
+
+    /// The last step of every change reads the node again.
+    fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {
+        let Some(reading) = replies.iter().flatten().rev().find_map(Reading::of) else {
+            return after;
+        };
+        attrs::with(&after, [NodeAttrs::running(reading.running())])
+    }
+}
+
+/// Returns the request that refreshes an object, or `None` if a part of it is unknown.
+fn refresh_request(object: &Value) -> Option<ReadingRequest> {
+    let node = NodeAttrs::of(object);
+    let recorded = Declared::known(object).ok()?;
+    let configured = node.queried().and_then(|json| serde_json::from_str(&json).ok());
+    let wanted = configured.unwrap_or_else(|| recorded.clone());
+    let settings = Some(Versions { recorded, wanted });
+    Some(ReadingRequest { name: node.node_name()?, address: node.address(), settings })
+}

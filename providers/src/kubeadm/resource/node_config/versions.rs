@@ -1,0 +1,84 @@
+//! The versions of a node. A node only notices that it is behind: `rollout/upgrade.rs` sees all
+//! nodes, and has the steps.
+
+use quorate_engine::plan::ScheduledObject;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::value::Value;
+use quorate_engine::world::{NodeEffect, Reply, Step};
+
+use super::{NodeAttrs, waits};
+use crate::kubeadm::observe::condition::Condition;
+use crate::kubeadm::spec::version::is_behind;
+
+/// The versions of a node, such as `1.34.3`. A part that is half upgraded has its old version.
+pub(crate) struct NodeVersions {
+    /// The version of its control plane components. `None` for a worker.
+    pub components: Option<String>,
+    pub kubelet: Option<String>,
+    /// The version in the ConfigMap `kubeadm-config`, if the node has read it.
+    pub config_map: Option<String>,
+    /// The version of kubeadm's add-ons, if the node has read it.
+    pub addons: Option<String>,
+    /// True if the upgrade of its components has begun, and has not finished.
+    pub is_unfinished: bool,
+    /// The same for its kubelet.
+    pub is_kubelet_unfinished: bool,
+}
+
+impl NodeVersions {
+    /// Reads a `kubeadm_node`. Returns `None` unless kubeadm has set it up.
+    pub fn of(object: &Value) -> Option<NodeVersions> {
+        let node = NodeAttrs::of(object);
+        let running = node.running()?;
+        let upgrade = node.condition().unwrap_or(Condition::HEALTHY).upgrade;
+        Some(NodeVersions {
+            components: running.version,
+            kubelet: running.kubelet_version,
+            config_map: upgrade.config_map,
+            addons: upgrade.addons,
+            is_unfinished: upgrade.is_unfinished,
+            is_kubelet_unfinished: upgrade.is_kubelet_unfinished,
+        })
+    }
+
+    /// Returns true for a control plane node that has anything of the `wanted` version.
+    pub fn has_begun(&self, wanted: &str) -> bool {
+        self.is_unfinished
+            || self.components.as_deref() == Some(wanted)
+            || self.config_map.as_deref() == Some(wanted)
+    }
+
+    /// Returns true if anything has yet to reach the `wanted` version.
+    pub fn need_upgrade(&self, wanted: &str) -> bool {
+        let parts = [&self.components, &self.kubelet, &self.addons];
+        parts.into_iter().any(|version| is_behind(version.as_deref(), wanted))
+    }
+}
+
+/// Returns the version that a `kubeadm_node` declares, without a `v`.
+pub(crate) fn wanted_version(object: &Value) -> Option<String> {
+    Some(NodeAttrs::of(object).kubernetes_version()?.trim_start_matches('v').to_owned())
+}
+
+/// Returns true if the objects of a module give its control plane the first of a new version.
+pub(crate) fn starts_upgrade(module: &[&ScheduledObject<'_>]) -> bool {
+    let mut steps = module.iter().flat_map(|object| object.steps());
+    if !steps.any(|(_, step)| upgrades_components(step)) {
+        return false;
+    }
+    let has_begun = |node: &ScheduledObject<'_>| {
+        Some(NodeVersions::of(node.before?)?.has_begun(&wanted_version(node.after?)?))
+    };
+    let mut nodes = module.iter().filter(|object| object.kind() == "kubeadm_node");
+    !nodes.any(|node| has_begun(node) == Some(true))
+}
+
+/// Evaluates a wait of an upgrade that is not one of every turn. Returns `None` for other steps.
+pub(crate) fn wait_status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    waits::is_wait(step).then(|| waits::status(step, replies))
+}
+
+/// Returns true if a step has kubeadm upgrade the control plane components on its host.
+pub fn upgrades_components(step: &Step) -> bool {
+    step.effects.iter().any(|effect| matches!(effect, NodeEffect::UpgradeComponents(_)))
+}

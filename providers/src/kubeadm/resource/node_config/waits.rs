@@ -1,0 +1,224 @@
+//! The conditions that the change of a node waits for.
+
+use std::time::Duration;
+
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::NodeAttrs;
+use crate::host::{files, steps};
+use crate::kube::fields::Fields;
+use crate::kubeadm::api::{client, request};
+use crate::kubeadm::commands::node;
+use crate::kubeadm::observe::addons;
+use crate::kubeadm::observe::health::probes::kubelet_url;
+use crate::kubeadm::observe::reading::{Reading, ReadingRequest};
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
+use crate::kubeadm::turn::restart;
+use crate::kubelet::failure_log;
+
+/// The timeout for a component. The old process alone has a grace period of 30 seconds.
+const START_LIMIT: Duration = Duration::from_secs(300);
+const SHORT_LIMIT: Duration = Duration::from_secs(60);
+/// The length at which a log line is shortened.
+const MAX_MESSAGE_LEN: usize = 300;
+
+#[derive(Serialize, Deserialize)]
+enum Awaited {
+    /// The host has the kubelet's kubeconfig. If not, the wait fails at once.
+    SetUp,
+    /// An API server that is newer than its manifest runs, and `/readyz` returns 200.
+    ApiServerReady,
+    /// A controller manager or scheduler that is newer than its manifest runs, and responds. Any
+    /// status counts, because its TLS port answers the plain HTTP request with 400.
+    Listening,
+    /// The kubelet's `/healthz` returns 200.
+    KubeletHealthy,
+    /// The host has returned a reading of the node, for the state to record.
+    Read,
+    /// No kubeadm runs on the host.
+    KubeadmExited,
+    /// kubeadm's add-ons have this version. If not, the wait fails at once.
+    AddonsHave(String),
+}
+
+/// What a wait does if the component's log shows that it has exited with an error.
+#[derive(PartialEq)]
+pub(crate) enum OnCrash {
+    /// For a change, so that its rollback need not wait for the timeout.
+    Fail,
+    /// For a rollback, whose logs still have the crashes of the failed change.
+    KeepWaiting,
+}
+
+fn wait(host: &Host, awaited: Awaited, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+    Step::on(
+        host,
+        Op::Await {
+            condition: json!(awaited),
+            what,
+            asks,
+            progress: Vec::new(),
+            limit,
+            retry: None,
+        },
+    )
+}
+
+/// Fails unless kubeadm has set up the host.
+pub(crate) fn until_set_up(host: &Host) -> Step {
+    let asks = vec![files::ask_secret(host, KUBELET_CONF)];
+    wait(host, Awaited::SetUp, "kubeadm has set up the node".to_owned(), asks, SHORT_LIMIT)
+}
+
+/// Reads what the state records about a node.
+pub(crate) fn read_again(node: &NodeAttrs) -> Step {
+    let request = ReadingRequest {
+        name: node.node_name.clone(),
+        address: node.address.clone(),
+        settings: None,
+    };
+    let asks = vec![request::ask(&node.host, &request)];
+    wait(&node.host, Awaited::Read, "the node's files are read".to_owned(), asks, SHORT_LIMIT)
+}
+
+/// Waits for a process that is newer than the component's manifest, because the old one serves for
+/// a while. `listener` is from [`listener`].
+pub(crate) fn until_started(
+    node: &NodeAttrs,
+    component: Component,
+    listener: &str,
+    on_crash: OnCrash,
+) -> Step {
+    let host = &node.host;
+    let name = component.name();
+    let mut asks = vec![node::process_since(host, &[name], Some(&component.manifest()))];
+    let (awaited, what) = if component == Component::ApiServer {
+        asks.push(client::readiness(host));
+        (Awaited::ApiServerReady, format!("the new {name} is ready"))
+    } else {
+        // It listens once it has accepted its flags and kubeconfig. No client can verify its
+        // self-signed certificate, but it answers a plain request with status 400.
+        asks.push(steps::ask(host, Query::Http { url: format!("http://{listener}/healthz") }));
+        (Awaited::Listening, format!("the new {name} listens"))
+    };
+    if on_crash == OnCrash::Fail {
+        let pod = format!("{name}-{}", node.node_name);
+        asks.push(steps::ask(host, failure_log::query(Some(&pod))));
+    }
+    wait(host, awaited, what, asks, START_LIMIT)
+}
+
+/// Waits for the health endpoint of a kubelet with these settings, unless they turn it off.
+pub(crate) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option<Step> {
+    let url = kubelet_url(settings)?;
+    let asks = [Query::Http { url }, failure_log::query(None)].map(|query| steps::ask(host, query));
+    let what = format!("{KUBELET} is healthy");
+    Some(wait(host, Awaited::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
+}
+
+/// Waits for the kubeadm of an interrupted run, wherever that is installed.
+pub(crate) fn until_kubeadm_has_exited(host: &Host) -> Step {
+    let asks = vec![steps::ask(host, Query::Executable { name: "kubeadm".to_owned() })];
+    let what = "no earlier kubeadm is running".to_owned();
+    wait(host, Awaited::KubeadmExited, what, asks, node::LIMIT)
+}
+
+/// Fails unless kubeadm's add-ons have a version. `ask` is from [`addons::ask`].
+pub(crate) fn until_addons_have(host: &Host, ask: Ask, version: &str) -> Step {
+    let what = "kubeadm has upgraded its add-ons".to_owned();
+    wait(host, Awaited::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
+}
+
+/// Returns true if a step is one of this module's waits.
+pub(crate) fn is_wait(step: &Step) -> bool {
+    matches!(&step.op, Op::Await { condition, .. } if Awaited::deserialize(condition).is_ok())
+}
+
+/// Evaluates a wait of a node's change.
+pub(crate) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
+    // A change also has the waits of the `restart` module, whose conditions are not `Awaited`.
+    let Ok(awaited) = Awaited::deserialize(condition) else {
+        return restart::awaited(step, replies);
+    };
+    let pending = |why: &str| WaitStatus::Pending(why.to_owned());
+    match (awaited, replies) {
+        (Awaited::SetUp, [Reply::File(_)]) => WaitStatus::Met,
+        (Awaited::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
+        (Awaited::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
+        (Awaited::KubeadmExited, _) => node::has_exited(replies),
+        (Awaited::AddonsHave(version), [reply]) => addons::status(reply, &version),
+        (Awaited::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
+        (Awaited::KubeletHealthy, _) => {
+            failure_log::explained(pending("it does not respond"), step, replies)
+        }
+        (Awaited::ApiServerReady, [process, _, log @ ..]) => {
+            unless_crashing(restart::has_started(&replies[..2]), process, log)
+        }
+        (Awaited::Listening, [process, response, log @ ..]) => {
+            let status = match response {
+                _ if !node::runs(process) => pending("the kubelet has not started it"),
+                Reply::Http { .. } => WaitStatus::Met,
+                _ => pending("it is not listening yet"),
+            };
+            unless_crashing(status, process, log)
+        }
+        _ => pending("the host's reply is incomplete"),
+    }
+}
+
+/// Fails a pending wait once the component has exited with an error. Waiting for the timeout would
+/// leave it down for minutes, and a rollback is safe even if the next start would have worked. A
+/// second exit cannot be required, because the kubelet keeps only the log of the last run.
+pub(crate) fn unless_crashing(status: WaitStatus, process: &Reply, log: &[Reply]) -> WaitStatus {
+    let WaitStatus::Pending(_) = status else { return status };
+    // The error is that of an earlier run.
+    if node::runs(process) {
+        return status;
+    }
+    let [Reply::Log { pod, .. }] = log else { return status };
+    let Some(error) = pod.iter().rev().find_map(|line| exit_error(line)) else { return status };
+    let shown: String = error.chars().take(MAX_MESSAGE_LEN).collect();
+    WaitStatus::Failed(format!("it exited with: {shown}"))
+}
+
+/// Returns the error with which a component exits, from a line of its container's log.
+fn exit_error(line: &str) -> Option<&str> {
+    // The container runtime writes the time, the stream and a tag first.
+    let message = line.splitn(4, ' ').nth(3)?;
+    // The previous process may still hold the port.
+    if message.contains("address already in use") {
+        return None;
+    }
+    failure_log::quotes::exit_error(message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_exit_with_an_error_fails_a_wait() {
+        let flag = "Error: unknown flag: --x";
+        let policy = r#"E1231 04:00:01.1       1 run.go:72] "command failed" err="no policy""#;
+        let port = r#"E1231 04:00:01.1 1 run.go:72] "command failed" err="address already in use""#;
+        let noise = "E1231 04:00:01.1       1 controller.go:97] Error removing old endpoints";
+        let pending = || WaitStatus::Pending(String::new());
+        let failed = |error: &str| WaitStatus::Failed(format!("it exited with: {error}"));
+        for (message, pids, expected) in [
+            (flag, vec![], failed("unknown flag: --x")),
+            (policy, vec![], failed("\"no policy\"")),
+            (policy, vec![7], pending()),
+            (port, vec![], pending()),
+            (noise, vec![], pending()),
+        ] {
+            let pod = vec![format!("2026-01-01T00:00:00Z stderr F {message}")];
+            let log = [Reply::Log { unit: Vec::new(), pod }];
+            assert_eq!(unless_crashing(pending(), &Reply::Processes(pids), &log), expected);
+        }
+    }
+}

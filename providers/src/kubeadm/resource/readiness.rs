@@ -1,0 +1,344 @@
+//! What a host needs before `kubeadm init` or `kubeadm join` can set it up.
+//!
+//! A gate checks this during the apply, once the host is prepared. A plan asks its gates ahead,
+//! except for what it [provides](Provided) itself, so most problems show before any change.
+
+use std::net::{Ipv4Addr, SocketAddr};
+use std::time::Duration;
+
+use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::provider::host_checks::Proposed;
+use quorate_engine::provider::{Refusal, WaitStatus};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, WantContent};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::cluster::ControlPlaneAttrs;
+use crate::host::facts::Facts;
+use crate::host::readiness::{Readiness, port_conflict};
+use crate::host::startup::starts_runtime;
+use crate::host::steps;
+use crate::kube::version::KubernetesVersion;
+use crate::kubeadm::commands::node::Options;
+use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::version::release_of;
+use crate::kubelet::readiness::{NO_CGROUP_V1, outdated_runtime, runtime_problem, swap_problem};
+
+const IP_FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
+const API_SERVER_PORT: u16 = 6443;
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// What the settings of a cluster require of a host that is to become its node.
+#[derive(Serialize, Deserialize)]
+pub struct NewNode {
+    is_control_plane: bool,
+    binaries: Binaries,
+    waived: Vec<Check>,
+}
+
+/// Who installs kubeadm, kubelet and kubectl.
+#[derive(Serialize, Deserialize)]
+enum Binaries {
+    /// The steps before the gate install this version.
+    Quorate(String),
+    /// The operator does. kubeadm must have the minor version of the cluster, if that is given.
+    Operator { cluster_version: Option<String> },
+}
+
+/// A check that the settings of a cluster can waive.
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
+enum Check {
+    Runtime,
+    Swap,
+    CgroupsOfKubelet,
+    CgroupsOfKubeadm,
+    Forwarding,
+    Port,
+    EtcdVersion,
+}
+
+/// What a plan has yet to give a host. What the host reports now says nothing about the result.
+#[derive(Clone, Copy)]
+pub struct Provided {
+    kernel: bool,
+    runtime: bool,
+    binaries: bool,
+}
+
+impl Provided {
+    /// What the configuration that `quorate init` writes provides.
+    pub const EVERYTHING: Provided = Provided { kernel: true, runtime: true, binaries: true };
+    const NOTHING: Provided = Provided { kernel: false, runtime: false, binaries: false };
+
+    /// Returns what the objects of a plan do on the `host` of a `node`.
+    pub fn by_plan(objects: &[Proposed<'_>], node: &NewNode, host: &Host) -> Provided {
+        let binaries = matches!(node.binaries, Binaries::Quorate(_));
+        let mut provided = Provided { binaries, ..Provided::NOTHING };
+        let address = Some(host.address());
+        for object in objects.iter().filter(|object| prepares_node(&object.addr.block.kind)) {
+            for step in object.steps {
+                if step.host.as_ref().map(Host::address) == address {
+                    provided.kernel |= &*object.addr.block.kind == "host_kernel";
+                    provided.runtime |= starts_runtime(&step.op);
+                    provided.binaries |= installs_kubernetes(&step.op);
+                }
+            }
+        }
+        provided
+    }
+}
+
+/// Returns true for the resource types whose changes on a host precede kubeadm's setup of it.
+pub fn prepares_node(kind: &str) -> bool {
+    matches!(kind, "container_runtime" | "host_kernel" | "host_package" | "systemd_service")
+}
+
+fn installs_kubernetes(op: &Op) -> bool {
+    let Op::InstallPackages { packages } = op else { return false };
+    packages.iter().any(|name| name.starts_with("kube"))
+}
+
+/// What a new node reports.
+pub struct NodeFacts {
+    facts: Facts,
+    /// True if the kernel is known not to forward IPv4 packets.
+    lacks_forwarding: bool,
+    lacks_kubectl: bool,
+}
+
+impl NodeFacts {
+    /// Returns the queries whose replies [`NodeFacts::of`] reads.
+    pub fn queries() -> Vec<Query> {
+        vec![
+            Query::File { path: IP_FORWARD.into(), content: WantContent::Always },
+            Query::Unmet(Requirement::Tools("kubectl".to_owned())),
+            Query::Facts,
+        ]
+    }
+
+    /// Returns `None` if the host reports no facts.
+    pub fn of(replies: &[Reply]) -> Option<NodeFacts> {
+        let [forwarding, kubectl, Reply::Value(facts)] = replies else { return None };
+        let lacks_forwarding = match forwarding {
+            Reply::File(file) => file.content.as_ref().is_some_and(|text| text.starts_with(b"0")),
+            _ => false,
+        };
+        let lacks_kubectl = matches!(kubectl, Reply::Value(_));
+        Some(NodeFacts { facts: Facts::read(facts).ok()?, lacks_forwarding, lacks_kubectl })
+    }
+}
+
+impl NewNode {
+    /// Returns a control plane node with the default settings.
+    pub fn with_defaults() -> NewNode {
+        let binaries = Binaries::Operator { cluster_version: None };
+        NewNode { is_control_plane: true, binaries, waived: Vec::new() }
+    }
+
+    /// Returns the node `name` of a `kubeadm_cluster` that runs `cluster_version`.
+    pub(crate) fn of(
+        cluster: &Value,
+        name: &str,
+        cluster_version: Option<String>,
+    ) -> Result<NewNode, Refusal> {
+        let nodes = ControlPlaneAttrs::of(cluster).nodes().unwrap_or_default();
+        let is_control_plane = nodes.contains_key(name);
+        let binaries = match ControlPlaneAttrs::of(cluster).kubernetes_version() {
+            Some(version) => Binaries::Quorate(version),
+            None if is_control_plane => Binaries::Operator { cluster_version },
+            // A worker may be older than the control plane.
+            None => Binaries::Operator { cluster_version: None },
+        };
+        let options = Options::read(cluster)?;
+        let kubelet = Declared::known(cluster)?.kubelet_fields();
+        let is_off = |field: &str| kubelet.get(field).is_some_and(|value| value == "false");
+        let mut addresses = nodes.values().filter_map(|node| node.address.as_ref());
+        let waivers = [
+            // The runtime may be one that Quorate does not detect.
+            (Check::Runtime, Options::of(cluster).cri_socket().is_some()),
+            (Check::Swap, is_off("failSwapOn")),
+            (Check::CgroupsOfKubelet, is_off("failCgroupV1")),
+            // kubeadm does not read that setting (k8s.io/system-validators: `CgroupsValidator`).
+            (Check::CgroupsOfKubeadm, options.ignores("SystemVerification")),
+            (Check::Forwarding, options.ignores("FileContent--proc-sys-net-ipv4-ip_forward")),
+            // Whether kubeadm needs it with IPv6 depends on its version and on the subnets.
+            (Check::Forwarding, addresses.any(|address| address.contains(':'))),
+            (Check::Port, options.ignores("Port-6443")),
+            (Check::EtcdVersion, options.ignores("ExternalEtcdVersion")),
+        ];
+        let waived = waivers.into_iter().filter(|(_, is_waived)| *is_waived);
+        Ok(NewNode { is_control_plane, binaries, waived: waived.map(|(check, _)| check).collect() })
+    }
+
+    /// Returns the step that fails unless `host` is ready.
+    pub(crate) fn gate(&self, host: &Host) -> Step {
+        let wait = Op::Await {
+            condition: json!(self),
+            what: "the host is ready for kubeadm".to_owned(),
+            asks: NodeFacts::queries().into_iter().map(|query| steps::ask(host, query)).collect(),
+            progress: Vec::new(),
+            limit: LIMIT,
+            retry: None,
+        };
+        Step::on(host, wait)
+    }
+
+    /// Returns the node that a step is the gate of, if it is one.
+    pub fn of_gate(step: &Step) -> Option<NewNode> {
+        let Op::Await { condition, .. } = &step.op else { return None };
+        NewNode::deserialize(condition).ok()
+    }
+
+    /// Evaluates the gate.
+    pub(crate) fn status(&self, replies: &[Reply]) -> WaitStatus {
+        let Some(found) = NodeFacts::of(replies) else {
+            return WaitStatus::Pending("the host's reply is incomplete".to_owned());
+        };
+        let problems = self.problems(&found, Provided::NOTHING);
+        if problems.is_empty() {
+            return WaitStatus::Met;
+        }
+        let advice = help!(
+            "kubeadm was not started on this host. Fix that, and run `{}`.",
+            Quorate::Apply.scope(Scope::AsWritten)
+        );
+        WaitStatus::Advised(Box::new(WaitStatus::Failed(problems.join("; "))), advice)
+    }
+
+    /// Returns all problems of the host that a plan leaves, each with its remediation.
+    pub fn readiness(&self, host: &Host, found: &NodeFacts, provided: Provided) -> Readiness {
+        Readiness::new(host.to_string(), "Kubernetes", self.problems(found, provided))
+    }
+
+    /// Returns the version of the kubeadm that will check the version of etcd, if that is known.
+    pub fn kubeadm_that_checks_etcd(
+        &self,
+        found: &NodeFacts,
+        provided: Provided,
+    ) -> Option<KubernetesVersion> {
+        if !self.is_control_plane || !self.needs(Check::EtcdVersion) {
+            return None;
+        }
+        self.version(found.facts.kubeadm_version.clone(), provided)
+    }
+
+    fn needs(&self, check: Check) -> bool {
+        !self.waived.contains(&check)
+    }
+
+    /// Returns the version that a binary will have, given the one that is `installed`.
+    fn version(&self, installed: Option<String>, provided: Provided) -> Option<KubernetesVersion> {
+        match &self.binaries {
+            Binaries::Quorate(version) => release_of(version).ok(),
+            Binaries::Operator { .. } if provided.binaries => None,
+            Binaries::Operator { .. } => release_of(&installed?).ok(),
+        }
+    }
+
+    fn problems(&self, found: &NodeFacts, provided: Provided) -> Vec<String> {
+        let facts = &found.facts;
+        let kubelet = self.version(facts.kubelet_version.known.clone().flatten(), provided);
+        let mut problems = Vec::new();
+        if !provided.binaries {
+            problems.extend(self.missing_binaries(found));
+            problems.extend(self.other_kubeadm(facts));
+        }
+        if !provided.runtime && self.needs(Check::Runtime) {
+            problems.extend(runtime_problem(facts));
+            problems.extend(kubelet.and_then(|kubelet| outdated_runtime(facts, kubelet)));
+        }
+        if !provided.kernel && self.needs(Check::Swap) {
+            problems.extend(swap_problem(facts));
+        }
+        problems.extend(kubelet.and_then(|kubelet| self.cgroup_v1(facts, kubelet)));
+        if !provided.kernel && self.needs(Check::Forwarding) {
+            problems.extend(no_forwarding(found));
+        }
+        if self.is_control_plane && self.needs(Check::Port) {
+            let socket = SocketAddr::from((Ipv4Addr::UNSPECIFIED, API_SERVER_PORT));
+            problems.extend(port_conflict(facts, socket, None));
+        }
+        problems
+    }
+
+    fn missing_binaries(&self, found: &NodeFacts) -> Option<String> {
+        let mut missing = Vec::new();
+        if found.facts.kubeadm_version.is_none() {
+            missing.push("kubeadm");
+        }
+        if found.facts.kubelet_version.known == Some(None) {
+            missing.push("kubelet");
+        }
+        // Other nodes are deleted through a control plane node.
+        if self.is_control_plane && found.lacks_kubectl {
+            missing.push("kubectl");
+        }
+        if missing.is_empty() {
+            return None;
+        }
+        let remediation = match self.binaries {
+            Binaries::Quorate(_) => "check that root can run the files in /usr/local/bin",
+            Binaries::Operator { .. } => {
+                "set `kubernetes_version`, or install that from pkgs.k8s.io"
+            }
+        };
+        Some(format!("it lacks {}: {remediation}", missing.join(" and ")))
+    }
+
+    /// The kubeadm of another minor version could fail after the keys are written, or generate
+    /// manifests for the wrong version.
+    fn other_kubeadm(&self, facts: &Facts) -> Option<String> {
+        let Binaries::Operator { cluster_version: Some(version) } = &self.binaries else {
+            return None;
+        };
+        let installed = facts.kubeadm_version.as_ref()?;
+        let minor = |text: &str| release_of(text).ok().map(KubernetesVersion::minor);
+        if minor(installed) == minor(version) {
+            return None;
+        }
+        Some(format!(
+            "it has kubeadm {installed}, but the cluster's version is {version}: install kubeadm, \
+             kubelet and kubectl {version} there"
+        ))
+    }
+
+    /// Returns what would keep another version of the `kubelet` from starting on a running node.
+    pub(crate) fn obstacles_to(&self, facts: &Facts, kubelet: KubernetesVersion) -> Vec<String> {
+        let mut problems = Vec::new();
+        if self.needs(Check::Runtime) {
+            problems.extend(outdated_runtime(facts, kubelet));
+        }
+        problems.extend(self.cgroup_v1(facts, kubelet));
+        problems
+    }
+
+    fn cgroup_v1(&self, facts: &Facts, kubelet: KubernetesVersion) -> Option<String> {
+        let is_unsupported = facts.cgroup_version == Some(1) && kubelet.has(&NO_CGROUP_V1);
+        if !is_unsupported {
+            return None;
+        }
+        if self.needs(Check::CgroupsOfKubelet) {
+            return Some(format!(
+                "the host uses cgroup v1, so kubelet {kubelet} will not start: boot with \
+                 systemd.unified_cgroup_hierarchy=1"
+            ));
+        }
+        if self.needs(Check::CgroupsOfKubeadm) {
+            return Some(
+                "the host uses cgroup v1, which kubeadm refuses even with `failCgroupV1 = false`: \
+                 add \"SystemVerification\" to `ignore_preflight_errors`"
+                    .to_owned(),
+            );
+        }
+        None
+    }
+}
+
+fn no_forwarding(found: &NodeFacts) -> Option<String> {
+    found.lacks_forwarding.then(|| {
+        "IP forwarding is off: add the host to the module `host-preparation`, or run `echo \
+         net.ipv4.ip_forward=1 > /etc/sysctl.d/k8s.conf && sysctl --system`"
+            .to_owned()
+    })
+}

@@ -1,0 +1,349 @@
+//! Gives the changes of a plan their [turns](self::turns): restarts and new packages of a
+//! container runtime or a kubelet, upgrades, and removals of nodes.
+
+pub(crate) mod existing_nodes;
+mod package;
+mod preparation;
+mod removal;
+mod required_programs;
+mod service;
+pub mod survey;
+pub mod turns;
+mod upgrade;
+pub(crate) use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::plan::Job;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::provider::machines::{
+    MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use self::existing_nodes::{ExistingNodes, Transition};
+use self::survey::{Nodes, Survey};
+use self::turns::Rollout;
+use crate::host::node_programs::effects_of;
+use crate::kubeadm::commands::node::sets_up_node;
+use crate::kubeadm::observe::health::NodeState;
+use crate::kubeadm::resource::node_config;
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::status::Kubernetes;
+use crate::kubeadm::turn::order::Precedence;
+
+/// The rolling procedure within a plan.
+#[derive(Debug)]
+pub struct RollingMachines;
+
+/// The nodes of a cluster whose turns depend on their health or their pods.
+#[derive(Serialize, Deserialize)]
+struct SurveyRequest {
+    cluster: Nodes,
+    selected: BTreeSet<String>,
+    /// True if programs may stop without a failure: those that an interrupted run has told to
+    /// restart, or all API servers during a restore.
+    expects_restarts: bool,
+}
+
+#[async_trait::async_trait]
+impl Machines for RollingMachines {
+    fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
+        let clusters = clusters(plan);
+        let existing = existing_nodes(plan);
+        let mut planner = Planner {
+            plan,
+            clusters: &clusters,
+            existing: &existing,
+            static_pod_hosts: static_pod_hosts(plan),
+            turns: Vec::new(),
+            requests: BTreeMap::new(),
+            result: MachineRollout::default(),
+        };
+        for object in &plan.objects {
+            match kind(object) {
+                "systemd_service" => planner.restart_service(object),
+                "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
+                "etcd_service" | "kubeadm_node" | "kubeadm_external_etcd" => {
+                    planner.reconfigure_nodes(object)
+                }
+                "kubeadm_cluster" => {
+                    planner.remove_control_plane_nodes(object);
+                    planner.upgrade_nodes(object);
+                }
+                "kubeadm_join" => {
+                    planner.register_again(object);
+                    planner.remove_node(object);
+                }
+                _ => {}
+            }
+        }
+        planner.replace_remaining_packages();
+        planner.describe_successors();
+        planner.finish()
+    }
+
+    async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
+        let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
+        let mut surveys = BTreeMap::new();
+        for (name, SurveyRequest { cluster, selected, .. }) in requests {
+            surveys.insert(name, Survey::take(look, &cluster, &selected).await);
+        }
+        json!(surveys)
+    }
+
+    async fn failures_since(&self, look: &dyn Look, request: &Json, survey: &Json) -> Vec<String> {
+        let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
+        let mut failures = Vec::new();
+        for (name, request) in requests.iter().filter(|(_, request)| !request.expects_restarts) {
+            if let Ok(survey) = Survey::deserialize(&survey[name]) {
+                failures.extend(survey.later_failures(look, &request.cluster).await);
+            }
+        }
+        failures
+    }
+
+    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+        service::status(step, replies).or_else(|| turns::status(step, replies))
+    }
+}
+
+/// The order of the kinds of turns.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// The components need a runtime that works.
+    Service(Precedence),
+    /// New members and CAs of etcd. The changes of the nodes' own settings refer to them.
+    EtcdSettings,
+    /// A [`Precedence`], as [`quorate_engine::provider::Planned::rollout_rank`] has it.
+    Settings(u8),
+    /// A worker can ask for this repair, and must not hold up a renewal by letting it fail.
+    Registration,
+    /// The new release may need the new runtime.
+    Upgrade,
+    /// Evicted pods need the other nodes, and a blocked drain should hold up nothing else.
+    Removal,
+}
+
+struct Planner<'a> {
+    plan: &'a PlannedChanges<'a>,
+    clusters: &'a [Rollout],
+    existing: &'a ExistingNodes,
+    /// The hosts whose kubelet runs an etcd member.
+    static_pod_hosts: Vec<Host>,
+    turns: Vec<(Rank, MachineTurn)>,
+    /// By the name of the cluster.
+    requests: BTreeMap<String, SurveyRequest>,
+    result: MachineRollout,
+}
+
+impl<'a> Planner<'a> {
+    /// Returns the node on a machine, with its cluster.
+    fn node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+        self.clusters.iter().find_map(|rollout| {
+            let mut nodes = rollout.cluster.nodes.iter();
+            Some((rollout, nodes.find(|node| node.host.address() == host.address())?))
+        })
+    }
+
+    /// Like [`Planner::node_on`], but only for a node that can be expected to work.
+    fn running_node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+        // A restore stops Kubernetes, and must not wait for it.
+        if self.plan.is_part_of_restore {
+            return None;
+        }
+        self.existing.on(host)?;
+        let (rollout, node) = self.node_on(host)?;
+        let is_reinstalled = rollout.joining.iter().any(|new| new.host.address() == host.address());
+        if is_reinstalled { None } else { Some((rollout, node)) }
+    }
+
+    /// Returns the state in which this plan has found a node.
+    fn state_of(&self, node: &NodeHost) -> NodeState {
+        if self.plan.unusable.contains(&node.host) {
+            return NodeState::Lost;
+        }
+        let planned = self.plan.objects.iter().filter(|object| kind(object) == "kubeadm_node");
+        let mut refreshed = planned.filter_map(|object| object.before);
+        if let Some(object) = refreshed.find(|object| is_on(object, &node.host)) {
+            return node_config::state_of(object);
+        }
+        // A plan with -target has not read it.
+        let stored = (self.plan.stored)(&["kubeadm_node"]);
+        let is_reinstalled = removal::setups(self.plan).any(|(_, host)| *host == node.host);
+        match stored.iter().find(|(_, object)| is_on(object, &node.host)) {
+            Some((_, object)) if !is_reinstalled => node_config::state_of(object),
+            _ => NodeState::Empty,
+        }
+    }
+
+    fn runs_static_pod_member(&self, host: &Host) -> bool {
+        self.static_pod_hosts.iter().any(|other| other.address() == host.address())
+    }
+
+    fn request_survey(&mut self, Rollout { cluster, .. }: &Rollout, node: &NodeHost) {
+        let plan = self.plan;
+        let new = || SurveyRequest {
+            cluster: cluster.clone(),
+            selected: BTreeSet::new(),
+            expects_restarts: plan.is_part_of_restore
+                || plan.objects.iter().any(|object| object.is_unfinished),
+        };
+        let request = self.requests.entry(cluster.name.clone()).or_insert_with(new);
+        // The state does not list the node of a lost host.
+        request.cluster.add(node.clone());
+        request.selected.insert(node.name.clone());
+    }
+
+    /// Orders and describes a change that has its gates and its rollback already, because its type
+    /// knows that it is on a node.
+    fn reconfigure_nodes(&mut self, object: &ObjectChange<'_>) {
+        let Some((job, planned)) = object.apply else { return };
+        if let Some(rank) = planned.rollout_rank {
+            self.turns.push((Rank::Settings(rank), MachineTurn::of(job)));
+        } else if self.restarts_node(&planned.steps) {
+            self.turns.push((Rank::EtcdSettings, MachineTurn::of(job)));
+        }
+        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
+            self.describe_restarts(object, job, steps);
+        }
+    }
+
+    /// Orders and describes a `kubeadm_join` that restarts its kubelet to get a new Node object.
+    fn register_again(&mut self, join: &ObjectChange<'_>) {
+        let Some((job, planned)) = join.apply else { return };
+        if planned.steps.iter().any(sets_up_node) || !self.restarts_node(&planned.steps) {
+            return;
+        }
+        self.turns.push((Rank::Registration, MachineTurn::of(job)));
+        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
+            self.describe_restarts(join, job, steps);
+        }
+    }
+
+    fn restarts_node(&self, steps: &[Step]) -> bool {
+        let restarts = steps.iter().filter(|step| restarted_program(step).is_some());
+        restarts.filter_map(|step| step.host.as_ref()).any(|host| self.node_on(host).is_some())
+    }
+
+    /// Records what steps on one host restart.
+    fn describe_restarts(&mut self, object: &ObjectChange<'_>, job: Job, steps: &[Step]) {
+        let programs: Vec<String> = steps.iter().filter_map(restarted_program).collect();
+        if programs.is_empty() {
+            return;
+        }
+        let Some(host) = steps.first().and_then(|step| step.host.as_ref()) else { return };
+        let Some((rollout, node)) = self.node_on(host) else { return };
+        let mut disruption = rollout.describe_restart(node, programs, steps);
+        disruption.objects.push(object.addr.clone());
+        self.result.disruptions.push((job, disruption));
+    }
+
+    fn finish(mut self) -> MachineRollout {
+        let lost_programs = self.check_required_programs();
+        self.result.errors.extend(lost_programs);
+        self.result.prerequisites = preparation::prerequisites(self.plan);
+        self.turns.sort_by_key(|(rank, _)| *rank);
+        self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
+        if !self.requests.is_empty() {
+            self.result.survey_request = Some(json!(self.requests));
+        }
+        let disruptions = self.result.disruptions.iter().map(|(_, disruption)| disruption);
+        self.result.warnings.extend(disruptions.filter_map(turns::blocked_warning));
+        self.result
+    }
+}
+
+fn is_on(object: &Value, host: &Host) -> bool {
+    Host::of_object(object).is_some_and(|own| own.address() == host.address())
+}
+
+fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {
+    &object.addr.block.kind
+}
+
+fn existing_nodes(plan: &PlannedChanges<'_>) -> ExistingNodes {
+    let mut objects = Vec::new();
+    for object in &plan.objects {
+        if existing_nodes::KINDS.contains(&kind(object)) && !object.addr.is_on_lost_host() {
+            objects.push(Transition {
+                addr: object.addr,
+                before: object.before,
+                after: object.after,
+            });
+        }
+    }
+    let covered: BTreeSet<_> = objects.iter().map(|object| object.addr).collect();
+    let stored = (plan.stored)(&existing_nodes::KINDS);
+    for (addr, object) in stored.iter().filter(|(addr, _)| !covered.contains(addr)) {
+        objects.push(Transition { addr, before: Some(object), after: Some(object) });
+    }
+    ExistingNodes::of(&objects)
+}
+
+/// Returns the Kubernetes clusters that the state has, or that the plan begins to manage.
+fn clusters(plan: &PlannedChanges<'_>) -> Vec<Rollout> {
+    let planned = Kubernetes::among(&|kinds| {
+        let objects = plan.objects.iter().filter(|object| kinds.contains(&kind(object)));
+        objects.filter_map(|object| Some((object.addr.clone(), object.after?.clone()))).collect()
+    });
+    let mut clusters: BTreeMap<String, Nodes> = BTreeMap::new();
+    let mut joining: BTreeMap<String, Vec<NodeHost>> = BTreeMap::new();
+    for stored in Kubernetes::among(plan.stored) {
+        clusters.insert(stored.name(), Nodes::of(&stored));
+    }
+    let new_hosts: BTreeSet<&Host> = removal::setups(plan).map(|(_, host)| host).collect();
+    for planned in planned.iter().map(Nodes::of) {
+        let empty = || Nodes { nodes: Vec::new(), ..planned.clone() };
+        let cluster = clusters.entry(planned.name.clone()).or_insert_with(empty);
+        for node in planned.nodes {
+            if new_hosts.contains(&node.host) {
+                if planned.untainted.contains(&node.name) {
+                    cluster.untainted.push(node.name.clone());
+                }
+                joining.entry(cluster.name.clone()).or_default().push(node);
+            } else {
+                cluster.add(node);
+            }
+        }
+    }
+    let rollout = |cluster: Nodes| {
+        let joining = joining.remove(&cluster.name).unwrap_or_default();
+        Rollout { joining, ..rollout_of(cluster, plan) }
+    };
+    clusters.into_values().map(rollout).collect()
+}
+
+fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> Rollout {
+    let mut leaving = BTreeSet::new();
+    for object in &plan.objects {
+        for node in removal::leaving_nodes(object) {
+            if Kubernetes::name_of(&object.addr.module) == cluster.name {
+                leaving.insert(node.name.clone());
+                // An interrupted removal may have taken it off the list of control plane nodes.
+                cluster.add(node);
+            }
+        }
+    }
+    let unusable = cluster.nodes.iter().filter(|node| plan.unusable.contains(&node.host));
+    cluster.unusable = unusable.map(|node| node.name.clone()).collect();
+    let survey = plan.survey.and_then(|surveys| Survey::deserialize(&surveys[&cluster.name]).ok());
+    let survey = survey.unwrap_or_else(|| Survey::assumed(&cluster));
+    Rollout { leaving, ..Rollout::new(cluster, survey) }
+}
+
+fn static_pod_hosts(plan: &PlannedChanges<'_>) -> Vec<Host> {
+    let mut members = (plan.stored)(&["etcd_service"]);
+    members.retain(|(_, member)| member.attr("stacked").and_then(Value::as_bool) == Some(true));
+    members.extend((plan.stored)(&["etcd_static_pod"]));
+    members.iter().filter_map(|(_, member)| Host::of_object(member)).collect()
+}
+
+/// Returns the container runtime, the kubelet or the component that a step restarts.
+fn restarted_program(step: &Step) -> Option<String> {
+    effects_of(step).into_iter().find_map(|effect| match effect {
+        NodeEffect::Restart(program) => Some(program),
+        _ => None,
+    })
+}

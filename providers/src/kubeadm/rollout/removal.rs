@@ -1,0 +1,347 @@
+//! Drains the nodes that a plan removes, and keeps an API server while they leave.
+//!
+//! A node leaves in the job that destroys its `kubeadm_join`. That job follows all joins that do
+//! not need the node's name or machine, so that a successor can take its pods.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Job;
+use quorate_engine::provider::machines::{
+    Disruption, MachineAction, MachineTurn, ObjectChange, PlannedChanges, Protection,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Step};
+
+use super::turns::Rollout;
+use super::{Planner, Rank, is_on, kind};
+use crate::host::steps;
+use crate::kubeadm::commands::node;
+use crate::kubeadm::observe::health::NodeState;
+use crate::kubeadm::resource::cluster::{self, ControlPlaneAttrs, is_managed};
+use crate::kubeadm::resource::join;
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::status::Kubernetes;
+use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
+use crate::kubeadm::turn::guards::Guards;
+use crate::kubeadm::turn::order::Attempt;
+
+/// Returns the jobs that run `kubeadm init` or `kubeadm join`, each with its host.
+pub(super) fn setups<'p>(plan: &PlannedChanges<'p>) -> impl Iterator<Item = (Job, &'p Host)> {
+    plan.objects.iter().filter_map(|object| {
+        let (job, planned) = object.apply?;
+        Some((job, planned.steps.iter().find(|step| node::sets_up_node(step))?.host.as_ref()?))
+    })
+}
+
+/// Returns the nodes that a `kubeadm_cluster` or a `kubeadm_join` had before the plan.
+fn recorded_nodes(object: &ObjectChange<'_>) -> Vec<NodeHost> {
+    let Some(before) = object.before else { return Vec::new() };
+    match kind(object) {
+        "kubeadm_join" => join::node_host(before).into_iter().collect(),
+        cluster::KIND if is_managed(before) => cluster::node_hosts(before),
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the nodes that the change of an object removes.
+pub(super) fn leaving_nodes(object: &ObjectChange<'_>) -> Vec<NodeHost> {
+    let mut nodes = recorded_nodes(object);
+    // Its name may have passed to another machine since its host was lost.
+    if object.addr.is_on_lost_host() {
+        return Vec::new();
+    }
+    if object.destroy.is_none() {
+        nodes.retain(|node| is_taken_off_list(object, node));
+    }
+    nodes
+}
+
+/// Returns true if a `kubeadm_cluster` no longer lists one of its recorded nodes.
+fn is_taken_off_list(object: &ObjectChange<'_>, node: &NodeHost) -> bool {
+    let Some(after) = object.after else { return false };
+    kind(object) == cluster::KIND && is_managed(after) && !lists(after, node)
+}
+
+/// Returns true if a `kubeadm_cluster` has a node of the same name.
+fn lists(cluster: &Value, node: &NodeHost) -> bool {
+    ControlPlaneAttrs::of(cluster).nodes().is_some_and(|nodes| nodes.contains_key(&node.name))
+}
+
+impl<'a> Planner<'a> {
+    /// Returns `None` for the object of a lost host, which no cluster lists any more.
+    pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a Rollout> {
+        if object.addr.is_on_lost_host() {
+            return None;
+        }
+        let name = Kubernetes::name_of(&object.addr.module);
+        self.clusters.iter().find(|rollout| rollout.cluster.name == name)
+    }
+
+    /// Deletes the Node objects of the control plane nodes that leave without a step on their
+    /// hosts, because those are lost or reinstalled, or because the nodes were imported.
+    pub(super) fn remove_control_plane_nodes(&mut self, object: &ObjectChange<'_>) {
+        let Some(rollout) = self.cluster_of(object) else { return };
+        let Some((job, planned)) = object.apply else { return };
+        self.uncordon_nodes_that_stay(rollout, object);
+        let Some(via) = ControlPlaneAttrs::of(&planned.after).via() else { return };
+        let mut nodes = leaving_nodes(object);
+        nodes.retain(|node| !self.is_join_destroyed(object, node));
+        let mut before = Vec::new();
+        for node in &nodes {
+            self.request_survey(rollout, node);
+            let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            // A successor joins only after this job, and a lost host cannot be asked.
+            let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
+            if has_successor || self.removal_of(object, node) == NodeChange::Forget {
+                turn.guards.gate = None;
+            }
+            before.extend(turn.guards.around_removal(Vec::new()).before);
+            self.describe_removal(object, job, turn.disruption);
+        }
+        if !before.is_empty() {
+            self.order_removal(job, Vec::new());
+        }
+        before.extend(nodes.iter().map(|node| node::delete(&via, &node.name)));
+        // The job may first have to rebuild the API server that gets these requests.
+        let position = planned.steps.len();
+        self.result
+            .protections
+            .push((job, Protection { position, before, ..Protection::default() }));
+    }
+
+    /// Returns true if the plan has steps that destroy the `kubeadm_join` of a cluster's node.
+    fn is_join_destroyed(&self, cluster: &ObjectChange<'_>, node: &NodeHost) -> bool {
+        let joins = self.module_of(cluster).filter(|object| kind(object) == "kubeadm_join");
+        let mut current = joins.filter(|join| join.addr.deposed.is_none()).flat_map(leaving_nodes);
+        current.any(|leaving| leaving.name == node.name)
+    }
+
+    fn module_of<'o>(
+        &'o self,
+        object: &'o ObjectChange<'_>,
+    ) -> impl Iterator<Item = &'o ObjectChange<'a>> {
+        self.plan.objects.iter().filter(|other| other.addr.module == object.addr.module)
+    }
+
+    /// Returns what happens to a node that `object` no longer declares.
+    fn removal_of(&self, object: &ObjectChange<'_>, node: &NodeHost) -> NodeChange {
+        let state =
+            if object.addr.is_on_lost_host() { NodeState::Returned } else { self.state_of(node) };
+        decide(&node.name, state, NodeDemand::Removal)
+    }
+
+    /// Protects the removal of a `kubeadm_join`.
+    pub(super) fn remove_node(&mut self, object: &ObjectChange<'_>) {
+        let Some(node) = recorded_nodes(object).pop() else { return };
+        let rollout = self.cluster_of(object);
+        if let Some(rollout) = rollout {
+            self.uncordon_nodes_that_stay(rollout, object);
+        }
+        let Some((job, _)) = object.destroy else {
+            if let Some(rollout) = rollout {
+                self.finish_removal_from_lost_host(rollout, object);
+            }
+            return;
+        };
+        match (self.removal_of(object, &node), rollout) {
+            (NodeChange::CleanUp, _) => self.remove_returned_node(object, job, node),
+            (change, Some(rollout)) => self.remove_listed_node(rollout, object, job, &node, change),
+            (_, None) => {}
+        }
+    }
+
+    /// Protects the `job` that removes a node which the state still lists.
+    fn remove_listed_node(
+        &mut self,
+        rollout: &Rollout,
+        object: &ObjectChange<'_>,
+        job: Job,
+        node: &NodeHost,
+        change: NodeChange,
+    ) {
+        self.request_survey(rollout, node);
+        let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+        let mut finish = Vec::new();
+        let is_usable = change != NodeChange::Forget;
+        if !is_usable {
+            turn.guards.gate = None;
+        }
+        // That would stop the member too.
+        if is_usable && !self.runs_static_pod_member(&node.host) {
+            finish.push(stop_pods(&node.host));
+        }
+        match object.apply {
+            // An earlier run has drained the node, and given its name to the successor.
+            _ if object.addr.deposed.is_some() => turn.guards.drain = None,
+            // The successor's join deletes the Node object, and takes its name.
+            Some((successor, _)) if object.is_created_first => {
+                let before = Vec::from_iter(turn.guards.drain.take());
+                self.protect_removal(
+                    successor,
+                    Protection { before, ..Protection::default() },
+                    Vec::new(),
+                );
+            }
+            _ => finish.extend(self.delete_node(rollout, node)),
+        }
+        let protection = turn.guards.around_removal(finish);
+        if object.addr.deposed.is_none() {
+            self.describe_removal(object, job, turn.disruption);
+        }
+        let precedes = self.removals_of_preparation(&node.host);
+        // A node that cannot be drained still runs pods, so it needs a turn too.
+        if is_usable && self.existing.cluster_remains(&rollout.cluster.name) {
+            self.order_removal(job, precedes);
+            return self.result.protections.push((job, protection));
+        }
+        self.protect_removal(job, protection, precedes);
+    }
+
+    /// Deletes the Node object of a control plane node whose host was lost after an interrupted run
+    /// had taken the node off its cluster's list.
+    fn finish_removal_from_lost_host(&mut self, rollout: &Rollout, join: &ObjectChange<'_>) {
+        if join.after.is_some() {
+            return;
+        }
+        let Some(node) = recorded_nodes(join).pop() else { return };
+        if !node.is_control_plane || !self.plan.unusable.contains(&node.host) {
+            return;
+        }
+        let cluster = self.module_of(join).find(|object| kind(object) == cluster::KIND);
+        let Some(cluster) = cluster else { return };
+        if cluster.before.into_iter().chain(cluster.after).any(|version| lists(version, &node)) {
+            return;
+        }
+        let cleanup = Vec::from_iter(self.delete_node(rollout, &node));
+        self.result.protections.push((join.job, Protection { cleanup, ..Protection::default() }));
+    }
+
+    /// Protects the removal of a `kubeadm_join` from a lost host that is back. Its kubelet has
+    /// registered again at boot, without any taint, and so may have pods.
+    fn remove_returned_node(&mut self, object: &ObjectChange<'_>, job: Job, node: NodeHost) {
+        let Some((_, original)) = object.addr.split_lost_host() else { return };
+        let name = Kubernetes::name_of(&original.module);
+        let mut clusters = self.clusters.iter();
+        let Some(rollout) = clusters.find(|rollout| rollout.cluster.name == name) else { return };
+
+        // Nothing counts on its API server any more, so it leaves as a worker does.
+        let node = &NodeHost { is_control_plane: false, ..node };
+        let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
+
+        let mut guards = Guards::default();
+        let mut finish = Vec::new();
+        let is_host_reused = current().any(|other| other.host.address() == node.host.address());
+        if !is_host_reused && !self.runs_static_pod_member(&node.host) {
+            finish.push(stop_pods(&node.host));
+        }
+        let is_name_reused = current().any(|other| other.name == node.name);
+        // A restore stops Kubernetes, and must not wait for it.
+        if !is_name_reused && !self.plan.is_part_of_restore {
+            self.request_survey(rollout, node);
+            let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            guards = turn.guards;
+            finish.extend(self.delete_node(rollout, node));
+            self.describe_removal(object, job, turn.disruption);
+        }
+        self.protect_removal(
+            job,
+            guards.around_removal(finish),
+            self.removals_of_preparation(&node.host),
+        );
+    }
+
+    /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again.
+    fn delete_node(&mut self, rollout: &Rollout, node: &NodeHost) -> Option<Step> {
+        let name = &node.name;
+        let via = if node.is_control_plane { rollout.staying_via() } else { rollout.via() };
+        let successor = rollout.joining.iter().find(|node| node.is_control_plane);
+        if let Some(via) = via.or(successor.map(|node| &node.host)) {
+            return Some(node::delete(via, name));
+        }
+        // The API goes with the last control plane node.
+        if node.is_control_plane && !self.existing.cluster_remains(&rollout.cluster.name) {
+            return None;
+        }
+        let detail =
+            format!("No API server is ready, so the Node object of {name} is not deleted.");
+        let help = format!("Once Kubernetes works again, run `kubectl delete node {name}`.");
+        self.result.warnings.push(Diagnostic::warning("Node object remains", detail).help(help));
+        None
+    }
+
+    /// Ends the drain of a node whose removal was killed, and is no longer wanted.
+    fn uncordon_nodes_that_stay(&mut self, rollout: &Rollout, object: &ObjectChange<'_>) {
+        let Some((job, _)) = object.apply else { return };
+        if !object.is_unfinished || self.plan.is_part_of_restore {
+            return;
+        }
+        for node in
+            recorded_nodes(object).iter().filter(|node| !rollout.leaving.contains(&node.name))
+        {
+            self.request_survey(rollout, node);
+            let cleanup = rollout.uncordon_if_healthy(node).into_iter().collect();
+            self.result.protections.push((job, Protection { cleanup, ..Protection::default() }));
+        }
+    }
+
+    /// Returns the jobs that take the runtime, the packages or the kernel settings from a host. Its
+    /// pods need those until they have stopped, although no reference says so.
+    fn removals_of_preparation(&self, host: &Host) -> Vec<Job> {
+        let is_preparation = |object: &&ObjectChange<'_>| {
+            matches!(kind(object), "systemd_service" | "host_file" | "host_package" | "host_kernel")
+                && object.before.is_some_and(|before| is_on(before, host))
+        };
+        let removals = self.plan.objects.iter().filter(is_preparation);
+        removals.filter_map(|object| object.destroy).map(|(job, _)| job).collect()
+    }
+
+    fn protect_removal(&mut self, job: Job, protection: Protection, precedes: Vec<Job>) {
+        // Otherwise there is nothing to keep, as when all nodes are destroyed.
+        if !protection.before.is_empty() || !precedes.is_empty() {
+            self.order_removal(job, precedes);
+        }
+        self.result.protections.push((job, protection));
+    }
+
+    fn order_removal(&mut self, job: Job, precedes: Vec<Job>) {
+        let follows = setups(self.plan).map(|(job, _)| job).collect();
+        self.turns.push((Rank::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
+    }
+
+    /// Shows when new nodes join a cluster that others leave, since its capacity depends on that.
+    pub(super) fn describe_successors(&mut self) {
+        for rollout in self.clusters.iter().filter(|rollout| !rollout.leaving.is_empty()) {
+            for (job, host) in setups(self.plan) {
+                let Some(node) = rollout.joining.iter().find(|node| node.host == *host) else {
+                    continue;
+                };
+                let turn = rollout.turn(node, MachineAction::Join, Attempt::First);
+                self.result.disruptions.push((job, turn.disruption));
+            }
+        }
+    }
+
+    fn describe_removal(
+        &mut self,
+        object: &ObjectChange<'_>,
+        job: Job,
+        mut disruption: Disruption,
+    ) {
+        let destroys_cluster = |other: &ObjectChange<'_>| {
+            kind(other) == cluster::KIND
+                && other.addr.module == object.addr.module
+                && other.after.is_none()
+        };
+        // The summary then says that the whole cluster is lost.
+        if self.plan.objects.iter().any(destroys_cluster) {
+            return;
+        }
+        disruption.objects.push(object.addr.clone());
+        self.result.disruptions.push((job, disruption));
+    }
+}
+
+/// Stops the containers that a drain leaves, such as kube-proxy. They outlive their kubelet.
+fn stop_pods(host: &Host) -> Step {
+    let words = [include_str!("stop_pods.sh"), "stop-pods"];
+    steps::script(host, "stop all containers of Kubernetes", &words, node::LIMIT)
+}

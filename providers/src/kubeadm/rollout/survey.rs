@@ -1,0 +1,236 @@
+//! Reads what the turns of some nodes depend on. What cannot be read is assumed to be as in a
+//! healthy cluster, so that a failed query never saves a node from its drain or its checks.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_engine::world::{Host, Look, join_all};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::kube::taint::CONTROL_PLANE_TAINT;
+use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
+use crate::kubeadm::api::drain::{self, NodeQuery, Pods};
+use crate::kubeadm::api::request;
+use crate::kubeadm::observe::health::{self, NodeHealth, NodeState, Parts, Readiness};
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::status::Kubernetes;
+
+/// The nodes of a cluster whose hosts Quorate knows.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Nodes {
+    /// See [`Kubernetes::name`].
+    pub name: String,
+    /// True if Quorate has set up the nodes, and so has chosen the names of their Node objects.
+    pub is_managed: bool,
+    /// The nodes.
+    pub nodes: Vec<NodeHost>,
+    /// The names of those whose hosts are unreachable or excluded.
+    pub unusable: BTreeSet<String>,
+    /// See [`Kubernetes::untainted`].
+    pub untainted: Vec<String>,
+}
+
+impl Nodes {
+    /// Returns the nodes of a cluster.
+    pub fn of(cluster: &Kubernetes) -> Nodes {
+        let nodes = cluster.nodes.iter().map(|node| NodeHost {
+            name: node.name.clone(),
+            host: node.host.clone(),
+            is_control_plane: node.is_control_plane,
+        });
+        Nodes {
+            name: cluster.name(),
+            is_managed: cluster.is_managed,
+            nodes: nodes.collect(),
+            unusable: BTreeSet::new(),
+            untainted: cluster.untainted.clone(),
+        }
+    }
+
+    /// Adds a node, unless one of that name is known.
+    pub fn add(&mut self, node: NodeHost) {
+        if !self.nodes.iter().any(|known| known.name == node.name) {
+            self.nodes.push(node);
+        }
+    }
+
+    /// Returns the control plane nodes.
+    pub fn control_planes(&self) -> impl Iterator<Item = &NodeHost> {
+        self.nodes.iter().filter(|node| node.is_control_plane)
+    }
+}
+
+/// The condition of an API server, from the most useful to the least.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum ApiServer {
+    Ready,
+    Unknown,
+    Down,
+    /// Its host cannot be used, so it gets no requests, even if it serves.
+    Unreachable,
+}
+
+/// What a cluster has reported. The keys are the names in the configuration.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Survey {
+    api_servers: BTreeMap<String, ApiServer>,
+    states: BTreeMap<String, NodeState>,
+    failing: BTreeMap<String, Parts>,
+    pods: BTreeMap<String, Pods>,
+    /// The names of the Node objects, as far as the hosts decide them.
+    names: BTreeMap<String, String>,
+    /// All Node objects, by their own names.
+    pub(crate) registered: BTreeMap<String, Scheduling>,
+}
+
+impl Survey {
+    /// Returns what a healthy cluster would report, without any pods.
+    pub(crate) fn assumed(cluster: &Nodes) -> Survey {
+        let mut survey = Survey::default();
+        for name in &cluster.unusable {
+            survey.api_servers.insert(name.clone(), ApiServer::Unreachable);
+            survey.states.insert(name.clone(), NodeState::Lost);
+        }
+        for node in &cluster.nodes {
+            let mut taints = BTreeSet::new();
+            if node.is_control_plane && !cluster.untainted.contains(&node.name) {
+                taints.insert(CONTROL_PLANE_TAINT.to_owned());
+            }
+            let scheduling = Scheduling { ready: Ready::True, cordon: None, taints };
+            survey.registered.insert(node.name.clone(), scheduling);
+        }
+        survey
+    }
+
+    /// Queries the control plane nodes, and the nodes with the `selected` names and their pods.
+    pub async fn take(look: &dyn Look, cluster: &Nodes, selected: &BTreeSet<String>) -> Survey {
+        let mut survey = Survey::assumed(cluster);
+        let mut observations = Vec::new();
+        for node in &cluster.nodes {
+            let is_needed = node.is_control_plane || selected.contains(&node.name);
+            if is_needed && !cluster.unusable.contains(&node.name) {
+                observations.push(async move { (node, observe(look, &node.host).await) });
+            }
+        }
+        for (node, health) in join_all(observations).await {
+            survey.add_health(cluster, node, health);
+        }
+        let via = cluster.control_planes().find(|node| survey.api_server(node) == ApiServer::Ready);
+        let Some(NodeHost { host: via, .. }) = via else { return survey };
+        if let Some(nodes) = ask::<Vec<(String, Scheduling)>>(look, via, NodeQuery::All).await {
+            survey.registered = nodes.into_iter().collect();
+        }
+        for node in &cluster.nodes {
+            let query = NodeQuery::PodsOn(survey.registered_name(node).to_owned());
+            if selected.contains(&node.name)
+                && let Some(pods) = ask(look, via, query).await
+            {
+                survey.pods.insert(node.name.clone(), pods);
+            }
+        }
+        survey
+    }
+
+    /// Observes the control plane nodes again, and describes what has failed since this survey.
+    ///
+    /// Workers are left out. No turn depends on another worker's report, and one that lies must not
+    /// be able to make every plan stale.
+    pub(crate) async fn later_failures(&self, look: &dyn Look, cluster: &Nodes) -> Vec<String> {
+        let reached =
+            cluster.control_planes().filter(|node| self.api_server(node) != ApiServer::Unreachable);
+        let mut failures = Vec::new();
+        for node in reached {
+            failures.push(async move { self.later_failure(node, observe(look, &node.host).await) });
+        }
+        join_all(failures).await.into_iter().flatten().collect()
+    }
+
+    fn later_failure(&self, node: &NodeHost, health: Option<NodeHealth>) -> Option<String> {
+        let name = &node.name;
+        let Some(health) = health else { return Some(format!("{name} has become unreachable")) };
+        if self.api_server(node) == ApiServer::Ready {
+            match &health.api_server {
+                None => return Some(format!("{name} no longer has an API server")),
+                Some(Readiness::NotReady(why)) => {
+                    return Some(format!("the API server on {name} is no longer ready: {why}"));
+                }
+                Some(Readiness::Ready | Readiness::Unknown(_)) => {}
+            }
+        }
+        // Another run has begun to change it, and the steps of this plan would not finish that.
+        let state = NodeState::of(Some(&health), node.is_control_plane);
+        if state != self.state(node)
+            && let Some(unfinished) = state.unfinished_change()
+        {
+            return Some(format!("{name} is now {unfinished}"));
+        }
+        let failed_before = self.failing(node);
+        // A lease has no holder for some seconds whenever its leader changes.
+        let mut own_parts = health.parts.iter().filter(|(part, _)| !part.is_shared());
+        own_parts.find_map(|(part, verdict)| {
+            let why = verdict.readiness.failure()?;
+            let is_new = !failed_before.contains(part);
+            is_new.then(|| format!("{name} now fails the check `{}`: {why}", part.name()))
+        })
+    }
+
+    fn add_health(&mut self, cluster: &Nodes, node: &NodeHost, health: Option<NodeHealth>) {
+        let api_server = match health.as_ref().map(|health| &health.api_server) {
+            None => ApiServer::Unreachable,
+            Some(Some(Readiness::Ready)) => ApiServer::Ready,
+            Some(Some(Readiness::Unknown(_))) => ApiServer::Unknown,
+            Some(Some(Readiness::NotReady(_)) | None) => ApiServer::Down,
+        };
+        self.api_servers.insert(node.name.clone(), api_server);
+        self.states
+            .insert(node.name.clone(), NodeState::of(health.as_ref(), node.is_control_plane));
+        let Some(health) = health else { return };
+        self.failing.insert(node.name.clone(), health.excused());
+        // A compromised worker could report another node's name. Of an unmanaged cluster, Quorate
+        // knows only control plane nodes, which could drain any node themselves.
+        if !cluster.is_managed {
+            let assumed = self.registered.remove(&node.name);
+            self.registered.extend(health.name.clone().zip(assumed));
+            self.names.extend(health.name.map(|name| (node.name.clone(), name)));
+        }
+    }
+
+    pub(crate) fn state(&self, node: &NodeHost) -> NodeState {
+        self.states.get(&node.name).copied().unwrap_or(NodeState::Serving)
+    }
+
+    pub(crate) fn api_server(&self, node: &NodeHost) -> ApiServer {
+        self.api_servers.get(&node.name).copied().unwrap_or(ApiServer::Unknown)
+    }
+
+    /// Returns true unless a node's API server is known to be of no use.
+    pub(crate) fn may_serve(&self, node: &NodeHost) -> bool {
+        matches!(self.api_server(node), ApiServer::Ready | ApiServer::Unknown)
+    }
+
+    /// Returns the parts of a node that are not known to work.
+    pub(crate) fn failing(&self, node: &NodeHost) -> Parts {
+        self.failing.get(&node.name).cloned().unwrap_or_default()
+    }
+
+    pub(crate) fn pods(&self, node: &NodeHost) -> Option<&Pods> {
+        self.pods.get(&node.name)
+    }
+
+    pub(crate) fn registered_name<'n>(&'n self, node: &'n NodeHost) -> &'n str {
+        self.names.get(&node.name).unwrap_or(&node.name)
+    }
+
+    pub(crate) fn scheduling(&self, node: &NodeHost) -> Option<&Scheduling> {
+        self.registered.get(self.registered_name(node))
+    }
+}
+
+async fn observe(look: &dyn Look, host: &Host) -> Option<NodeHealth> {
+    NodeHealth::of(look.ask(host, vec![health::ask(host).query]).await.ok()?.first()?)
+}
+
+async fn ask<T: DeserializeOwned>(look: &dyn Look, via: &Host, query: NodeQuery) -> Option<T> {
+    let replies = look.ask(via, vec![request::ask(via, &query).query]).await.ok()?;
+    drain::decode(replies.first()).ok()
+}

@@ -1,0 +1,327 @@
+//! The turn of a node in a rolling change. A reboot, a restart, an upgrade, a removal, and a change
+//! of the runtime or the kubelet all take their [`Guards`] from [`Rollout::turn`], and their place
+//! from [`Precedence`].
+//!
+//! A member on the same machine adds its own gate and health check.
+
+use std::collections::BTreeSet;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
+use quorate_engine::world::{Host, Reply, Step};
+
+use super::survey::{ApiServer, Nodes, Survey};
+use crate::kube::taint::CONTROL_PLANE_TAINT;
+use crate::kube::version::minor_of;
+use crate::kubeadm::api::drain;
+use crate::kubeadm::api::drain::cordon::{Cordon, Ready, Scheduling};
+use crate::kubeadm::observe::health::{Part, Parts, gate};
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::paths::API_SERVER;
+use crate::kubeadm::turn::guards::Guards;
+use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::restart;
+
+/// A run through the nodes of one cluster.
+#[derive(Debug)]
+pub struct Rollout {
+    /// The cluster before the run.
+    pub cluster: Nodes,
+    /// What its nodes have reported.
+    pub survey: Survey,
+    /// The nodes that the run removes.
+    pub leaving: BTreeSet<String>,
+    /// The nodes that the run waits for before it touches a healthy one, if they are broken.
+    pub repaired: BTreeSet<String>,
+    /// The nodes that join before any leaves.
+    pub joining: Vec<NodeHost>,
+}
+
+/// What the change of one node needs, and what it means.
+#[derive(Debug)]
+pub struct NodeTurn {
+    /// The steps around the change.
+    pub guards: Guards,
+    /// What the turn means for the operator.
+    pub disruption: Disruption,
+}
+
+impl Rollout {
+    /// Returns a run in which no node joins or leaves.
+    pub fn new(cluster: Nodes, survey: Survey) -> Rollout {
+        let (leaving, repaired, joining) = Default::default();
+        Rollout { cluster, survey, leaving, repaired, joining }
+    }
+
+    /// Returns the steps around an action on a node.
+    pub fn turn(&self, node: &NodeHost, action: MachineAction, attempt: Attempt) -> NodeTurn {
+        let (stops_pods, stops_api_server) = match &action {
+            // Containers outlive a restart of the kubelet and of the runtime.
+            MachineAction::Restart(programs) => {
+                (false, programs.iter().any(|program| program == API_SERVER))
+            }
+            MachineAction::Upgrade { programs, from, to } => {
+                let has = |name: &str| programs.iter().any(|program| program == name);
+                // A kubelet must not take over the pods of another minor version.
+                // (kubernetes.io: "Version Skew Policy")
+                let is_new_minor = has("kubelet") && minor_of(from) != minor_of(to);
+                // Such a kubelet can also recreate the static pods, as 1.34's does after 1.33's.
+                let restarts_static_pods = is_new_minor && node.is_control_plane;
+                (is_new_minor, has(API_SERVER) || restarts_static_pods)
+            }
+            MachineAction::Join => (false, false),
+            MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
+        };
+        let mut disruption = Disruption::new(node.name.clone(), action);
+        disruption.cluster = Some(self.cluster.name.clone());
+        let mut gate = None;
+        if stops_api_server {
+            gate = self.until_another_api_server_is_ready(node);
+            disruption.is_api_down = gate.is_none() && self.survey.may_serve(node);
+        }
+        if stops_pods {
+            self.describe_drain(node, &mut disruption);
+        }
+        let name = self.survey.registered_name(node);
+        let is_drained = matches!(disruption.drain, Drain::Planned { .. });
+        let excused = self.excused(node, &disruption.action, attempt);
+        let verify = Some(gate::until_works(&node.host, &excused));
+        let mut guards = Guards { gate, verify, ..Guards::default() };
+        if is_drained {
+            guards.drain = self.via().map(|via| drain::step(via, name));
+        }
+        // Without an API server, the survey could not see the cordon.
+        let may_have_been_drained =
+            attempt == Attempt::Resumed && stops_pods && !self.has_api_server();
+        if is_drained || may_have_been_drained || self.is_left_cordoned(node) {
+            guards.uncordon = self.via().map(|via| drain::uncordon(via, name));
+        }
+        NodeTurn { guards, disruption }
+    }
+
+    /// Describes the restart of `programs` by `steps` that already have their gates.
+    pub(crate) fn describe_restart(
+        &self,
+        node: &NodeHost,
+        programs: Vec<String>,
+        steps: &[Step],
+    ) -> Disruption {
+        let stops_api_server = programs.iter().any(|program| program == API_SERVER);
+        let mut disruption =
+            self.turn(node, MachineAction::Restart(programs), Attempt::First).disruption;
+        // Another node stands in only if the steps wait for it. New etcd endpoints, for one, reach
+        // the running API servers before any node joins.
+        if stops_api_server && !steps.iter().any(restart::waits_for_another) {
+            disruption.is_api_down = self.survey.may_serve(node);
+        }
+        disruption
+    }
+
+    /// Returns the place of a node among those that get the same change.
+    pub fn precedence(&self, node: &NodeHost, attempt: Attempt) -> Precedence {
+        let is_broken = self.is_broken(node);
+        let is_api_server_down =
+            node.is_control_plane && self.survey.api_server(node) == ApiServer::Down;
+        Precedence::of(attempt, is_broken && is_api_server_down, is_broken)
+    }
+
+    /// Returns true if a node does not work or takes no pods.
+    fn is_broken(&self, node: &NodeHost) -> bool {
+        self.has_own_failure(node) || self.is_left_cordoned(node)
+    }
+
+    /// Returns the step that ends the drain of an earlier run, if there was one and the node works.
+    pub(crate) fn uncordon_if_healthy(&self, node: &NodeHost) -> Option<Step> {
+        if !self.is_left_cordoned(node) || self.has_own_failure(node) {
+            return None;
+        }
+        Some(drain::uncordon(self.via()?, self.survey.registered_name(node)))
+    }
+
+    fn has_own_failure(&self, node: &NodeHost) -> bool {
+        self.survey.failing(node).iter().any(|part| !part.is_shared())
+    }
+
+    /// Returns true if an earlier run has cordoned a node.
+    fn is_left_cordoned(&self, node: &NodeHost) -> bool {
+        let scheduling = self.survey.scheduling(node);
+        scheduling.is_some_and(|scheduling| scheduling.cordon == Some(Cordon::Quorate))
+    }
+
+    /// Returns the host whose API server gets the requests, or `None` if all are known to be down.
+    pub(crate) fn via(&self) -> Option<&Host> {
+        self.best_api_server(self.cluster.control_planes())
+    }
+
+    /// Like [`Rollout::via`], for a request that follows the stop of a control plane node.
+    pub(crate) fn staying_via(&self) -> Option<&Host> {
+        let control_planes = self.cluster.control_planes();
+        self.best_api_server(control_planes.filter(|node| !self.leaving.contains(&node.name)))
+    }
+
+    fn best_api_server<'n>(&self, nodes: impl Iterator<Item = &'n NodeHost>) -> Option<&'n Host> {
+        let is_usable =
+            |node: &&NodeHost| self.survey.may_serve(node) || self.repaired.contains(&node.name);
+        let best = nodes
+            .filter(is_usable)
+            .min_by_key(|node| (self.survey.api_server(node), self.leaving.contains(&node.name)));
+        best.map(|node| &node.host)
+    }
+
+    /// Returns `None` if the cluster has no spare API server.
+    fn until_another_api_server_is_ready(&self, node: &NodeHost) -> Option<Step> {
+        let staying =
+            self.cluster.control_planes().filter(|other| !self.leaving.contains(&other.name));
+        let joining = self.joining.iter().filter(|other| other.is_control_plane);
+        let mut others: Vec<&NodeHost> =
+            staying.chain(joining).filter(|other| other.host != node.host).collect();
+        // One unreachable host would fail the wait. If all are, it must: none stands in.
+        let is_reached =
+            |other: &&NodeHost| self.survey.api_server(other) != ApiServer::Unreachable;
+        if others.iter().any(is_reached) {
+            others.retain(is_reached);
+        }
+        let hosts: Vec<&Host> = others.into_iter().chain([node]).map(|node| &node.host).collect();
+        restart::until_another_is_ready(&node.host, &hosts)
+    }
+
+    fn describe_drain(&self, node: &NodeHost, disruption: &mut Disruption) {
+        let pods = self.survey.pods(node);
+        let obstacle = self.why_not_drained(node);
+        disruption.drain = match obstacle {
+            Some(why) => Drain::Skipped(why),
+            None => Drain::Planned {
+                pods: pods.map(|pods| pods.to_evict.len()),
+                blockers: pods.map(drain::Pods::blockers).unwrap_or_default(),
+            },
+        };
+        // A pod that is not evicted starts again after a reboot, with its volumes.
+        if obstacle.is_some() && disruption.action != MachineAction::Remove {
+            return;
+        }
+        disruption.lost = match pods {
+            Some(pods) => pods.losses(&node.name),
+            None => vec![format!("{}: any emptyDir data and bare pods (not listed)", node.name)],
+        };
+    }
+
+    fn why_not_drained(&self, node: &NodeHost) -> Option<NoDrain> {
+        if self.cluster.unusable.contains(&node.name) {
+            return Some(NoDrain::Lost);
+        }
+        if !self.has_api_server_for(node) {
+            return Some(NoDrain::NoApiServer);
+        }
+        let Some(own) = self.survey.scheduling(node) else { return Some(NoDrain::NotRegistered) };
+        if own.ready == Ready::Unknown {
+            return Some(NoDrain::Lost);
+        }
+        if !self.has_room_for_pods_of(node, own) {
+            return Some(NoDrain::OnlySchedulable);
+        }
+        None
+    }
+
+    fn has_api_server(&self) -> bool {
+        self.cluster.control_planes().any(|node| self.survey.may_serve(node))
+    }
+
+    /// Control plane nodes are repaired before the workers' turns. Otherwise, a run that resumes
+    /// while the only API server is still starting would reboot all workers without a drain.
+    fn has_api_server_for(&self, node: &NodeHost) -> bool {
+        if node.is_control_plane { self.has_api_server() } else { self.via().is_some() }
+    }
+
+    fn has_room_for_pods_of(&self, node: &NodeHost, own: &Scheduling) -> bool {
+        if self.joining.iter().any(|other| self.can_succeed(other, node)) {
+            return true;
+        }
+        let own_name = self.survey.registered_name(node);
+        let pods = self.survey.pods(node);
+        let is_tolerated = |taint: &String| {
+            if own.taints.contains(taint) {
+                return true;
+            }
+            // CoreDNS tolerates that one, which makes no room for the other pods.
+            if taint == CONTROL_PLANE_TAINT {
+                return pods.is_some_and(|pods| pods.all_tolerate(taint));
+            }
+            pods.is_some_and(|pods| pods.tolerate(taint))
+        };
+        // Kubernetes takes minutes to notice a dead node while its controller manager restarts, and
+        // would put the evicted pods there. Those of a node that leaves have nothing to lose.
+        let may_be_dead =
+            |name: &str| self.cluster.unusable.contains(name) && !self.leaving.contains(&node.name);
+        let others = self.survey.registered.iter().filter(|(name, _)| *name != own_name);
+        others
+            .filter(|(name, _)| !may_be_dead(name))
+            .filter(|(_, other)| other.taints.iter().all(is_tolerated))
+            .any(|(name, other)| self.takes_pods(name, other))
+    }
+
+    /// Returns true if a joining node takes the pods of another one.
+    fn can_succeed(&self, joining: &NodeHost, node: &NodeHost) -> bool {
+        if joining.host.address() == node.host.address() {
+            return false;
+        }
+        if !node.is_control_plane {
+            return !joining.is_control_plane;
+        }
+        // Only a removal waits for the joins, and not for one that needs the node's name.
+        self.leaving.contains(&node.name)
+            && joining.name != node.name
+            && self.cluster.untainted.contains(&joining.name)
+    }
+
+    fn takes_pods(&self, name: &str, node: &Scheduling) -> bool {
+        if self.leaving.contains(name) || node.cordon == Some(Cordon::Operator) {
+            return false;
+        }
+        if node.cordon.is_none() && node.ready == Ready::True {
+            return true;
+        }
+        let mut repaired =
+            self.cluster.nodes.iter().filter(|known| self.repaired.contains(&known.name));
+        repaired.any(|known| self.survey.registered_name(known) == name && self.is_broken(known))
+    }
+
+    /// Returns the failures that cannot be blamed on the change of a node.
+    fn excused(&self, node: &NodeHost, action: &MachineAction, attempt: Attempt) -> Parts {
+        let mut excused = self.survey.failing(node);
+        // No node works without the API, and waiting for it could block the repair of etcd.
+        if self.via().is_none() {
+            return excused;
+        }
+        // A bad change must not pass for an earlier fault, nor a broken node be uncordoned.
+        if attempt == Attempt::Resumed || self.is_left_cordoned(node) {
+            excused.retain(|part| part.is_shared());
+        }
+        // Everything starts anew, and the next nodes count on this one to take their pods.
+        if *action == MachineAction::Reboot {
+            excused.retain(|part| part.is_shared() || *part == Part::Resources);
+        }
+        excused
+    }
+}
+
+/// Warns that a drain would not finish if it ran now.
+pub fn blocked_warning(disruption: &Disruption) -> Option<Diagnostic> {
+    if disruption.blockers().is_empty() {
+        return None;
+    }
+    let detail = format!(
+        "The drain of {} has to wait: {}. If that lasts, the run stops there.",
+        disruption.name,
+        disruption.blockers().join("; ")
+    );
+    Some(Diagnostic::warning("Drain is blocked", detail).help(drain::BUDGET_HELP))
+}
+
+/// Evaluates a wait of a turn. Returns `None` for other steps.
+pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    if restart::is_wait(step) {
+        return Some(restart::awaited(step, replies));
+    }
+    drain::status(step, replies)
+}

@@ -1,0 +1,509 @@
+//! The upgrade of Kubernetes, from the order of the nodes down to the steps on each.
+//! (kubernetes.io: "Upgrading kubeadm clusters")
+//!
+//! 1. All nodes get the images, and check their settings.
+//! 2. The components are upgraded, on one node at a time.
+//! 3. The kubelets are upgraded, one at a time, those of the workers last.
+//!
+//! No kubelet may be newer than any API server, so a control plane node has two turns, but its
+//! object has only one job. The first two parts therefore run in the job of the `kubeadm_cluster`,
+//! which all nodes wait for, and which ends by capturing the new version.
+
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::advice::{Help, Quorate, Scope, help};
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Job;
+use quorate_engine::provider::Refusal;
+use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange, Protection};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
+
+use super::turns::{NodeTurn, Rollout};
+use super::{Planner, Rank, kind, removal, rollout_of};
+use crate::host::{files, unit};
+use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
+use crate::kube::pod::LOOPBACK_CLIENT_URLS;
+use crate::kubeadm::checks::upgrade::trial;
+use crate::kubeadm::commands::backup::UpgradeStage;
+use crate::kubeadm::commands::binaries::{self, Binary};
+use crate::kubeadm::commands::node::{self, Options};
+use crate::kubeadm::observe::condition::Running;
+use crate::kubeadm::observe::health::{Part, Parts, gate};
+use crate::kubeadm::observe::reading::ANY_ADDRESS;
+use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::{addons, other_pods};
+use crate::kubeadm::resource::cluster;
+use crate::kubeadm::resource::node_config::NodeAttrs;
+use crate::kubeadm::resource::node_config::versions::{NodeVersions, wanted_version};
+use crate::kubeadm::resource::node_config::waits::{self, OnCrash};
+use crate::kubeadm::spec::certificates;
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::declared::{Declared, Inherited};
+use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::paths::KUBELET;
+use crate::kubeadm::spec::version::is_behind;
+use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
+use crate::kubeadm::turn::guards::{Guards, NodeWork};
+use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::restart;
+
+/// The configuration from which kubeadm lists the images.
+const IMAGES_CONFIG: &str = "/etc/kubernetes/quorate-images.yaml";
+/// kubeadm's checks of the cluster's health. The plan has its own, which stop only an upgrade that
+/// has not begun. These also fail without a CNI, and if a pod takes 15 seconds to start.
+const HEALTH_CHECKS: [&str; 2] = ["ControlPlaneNodesReady", "CreateJob"];
+/// Makes `kubeadm upgrade node` write the kubelet's files and ensure the add-ons, and no more.
+const WITHOUT_COMPONENTS: &str = "--skip-phases=preflight,control-plane";
+/// It is kubeadm's default, and is passed so that the plan shows it.
+const RENEW: &str = "--certificate-renewal=true";
+
+/// A running node that the plan covers.
+struct Node<'a> {
+    addr: &'a InstanceAddr,
+    job: Option<Job>,
+    machine: &'a NodeHost,
+    upgrade: NodeUpgrade,
+}
+
+impl Node<'_> {
+    fn needs_upgrade(&self) -> bool {
+        self.upgrade.versions.need_upgrade(&self.upgrade.to)
+    }
+
+    fn has_old_components(&self) -> bool {
+        is_behind(self.upgrade.versions.components.as_deref(), &self.upgrade.to)
+    }
+
+    fn sees_old_addons(&self) -> bool {
+        is_behind(self.upgrade.versions.addons.as_deref(), &self.upgrade.to)
+    }
+
+    /// Returns its place in the order. The kubelets of the workers come last.
+    fn rank(&self, rollout: &Rollout) -> (bool, Precedence) {
+        let versions = &self.upgrade.versions;
+        let attempt = Attempt::resumed_if(versions.is_unfinished || versions.is_kubelet_unfinished);
+        (!self.machine.is_control_plane, rollout.precedence(self.machine, attempt))
+    }
+
+    fn turn(&self, rollout: &Rollout, programs: &[&str], from: &str, is_resumed: bool) -> NodeTurn {
+        let action = MachineAction::Upgrade {
+            programs: programs.iter().map(|name| (*name).to_owned()).collect(),
+            from: from.to_owned(),
+            to: self.upgrade.to.clone(),
+        };
+        let mut turn = rollout.turn(self.machine, action, Attempt::resumed_if(is_resumed));
+        turn.disruption.objects.push(self.addr.clone());
+        turn
+    }
+}
+
+impl<'a> Planner<'a> {
+    /// Upgrades the nodes of a `kubeadm_cluster` that are behind their declared version.
+    pub(super) fn upgrade_nodes(&mut self, cluster: &ObjectChange<'_>) {
+        if self.plan.is_part_of_restore {
+            return;
+        }
+        let Some(configured) = cluster.after else { return };
+        let Some(rollout) = self.cluster_of(cluster) else { return };
+        let mut nodes = match self.running_nodes(cluster, configured) {
+            Ok(nodes) => nodes,
+            Err(why) => return self.result.warnings.push(postponed(&why)),
+        };
+        if !nodes.iter().any(|node| node.needs_upgrade() && node.job.is_some()) {
+            return;
+        }
+        if let Some(why) =
+            self.missing_node(configured, &nodes).or_else(|| self.other_work(cluster))
+        {
+            return self.result.warnings.push(postponed(&why));
+        }
+        let advice = advice(&nodes);
+        nodes.retain(Node::needs_upgrade);
+        // Each turn waits until its node works, so the later ones can count on it.
+        let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
+        let rollout = &Rollout { repaired, ..rollout_of(rollout.cluster.clone(), self.plan) };
+        nodes.sort_by_key(|node| node.rank(rollout));
+
+        // The cluster has no job if it has nothing to capture. The first node precedes all others.
+        let jobs = cluster.apply.map(|(job, _)| job).into_iter();
+        let jobs: Vec<Job> = jobs.chain(nodes.iter().filter_map(|node| node.job)).collect();
+        let Some(&first_job) = jobs.first() else { return };
+        self.turns.extend(jobs.into_iter().map(|job| (Rank::Upgrade, MachineTurn::of(job))));
+
+        let is_unstaged =
+            |node: &&Node<'_>| node.has_old_components() || !node.machine.is_control_plane;
+        let mut before: Vec<Step> =
+            nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
+        before.extend(self.upgrade_components(rollout, &nodes, first_job));
+        for node in &nodes {
+            self.request_survey(rollout, node.machine);
+            self.upgrade_kubelet(rollout, node);
+        }
+        // The last protection of a job is the outermost.
+        let protection = Protection { before, advice: Some(advice), ..Protection::default() };
+        self.result.protections.push((first_job, protection));
+    }
+
+    /// Returns the nodes that kubeadm has set up, if they declare a version.
+    ///
+    /// # Errors
+    /// Says which node needs an upgrade that cannot be planned, and why.
+    fn running_nodes(
+        &self,
+        cluster: &ObjectChange<'_>,
+        configured: &Value,
+    ) -> Result<Vec<Node<'a>>, String> {
+        let module =
+            self.plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
+        let mut nodes = Vec::new();
+        for object in module.filter(|object| kind(object) == "kubeadm_node") {
+            let Some((before, after)) = object.before.zip(object.after) else { continue };
+            let Some(to) = wanted_version(after) else { continue };
+            let Some(versions) = NodeVersions::of(before) else { continue };
+            let is_behind = versions.need_upgrade(&to);
+            let node =
+                NodeUpgrade::of(versions, to, [before, after], configured).and_then(|upgrade| {
+                    let (_, machine) =
+                        self.node_on(upgrade.host()).ok_or("its host is not listed as a node")?;
+                    Ok(Node {
+                        addr: object.addr,
+                        job: object.apply.map(|(job, _)| job),
+                        machine,
+                        upgrade,
+                    })
+                });
+            match node {
+                Ok(node) => nodes.push(node),
+                Err(why) if is_behind => {
+                    return Err(format!("{} cannot be upgraded: {why}", object.addr));
+                }
+                // It has nothing to do. If others have, `missing_node` names it.
+                Err(_) => {}
+            }
+        }
+        Ok(nodes)
+    }
+
+    /// Says which control plane node cannot take part. It would come back with an API server that
+    /// is older than the kubelets, and the cluster has one API server less to spare.
+    fn missing_node(&self, cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
+        let takes_part = |name: &str| {
+            let node = nodes.iter().find(|node| node.machine.name == name);
+            node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
+        };
+        let missing =
+            cluster::node_hosts(cluster).into_iter().find(|node| !takes_part(&node.name))?;
+        let why = match decide(&missing.name, self.state_of(&missing), NodeDemand::NewVersion) {
+            NodeChange::Wait => "is unreachable or excluded",
+            NodeChange::SetUp => "has yet to join",
+            NodeChange::LeaveStopped => "has no manifest for its API server",
+            _ => "is left out of this plan",
+        };
+        Some(format!("{} {why}", missing.name))
+    }
+
+    /// Says what else the plan does that comes first. It may be the repair that the upgrade needs,
+    /// and its steps are made for the versions that the nodes have now.
+    fn other_work(&self, cluster: &ObjectChange<'_>) -> Option<String> {
+        let comes_first = |object: &&ObjectChange<'_>| {
+            if object.apply.is_some_and(|(_, planned)| !planned.member_changes.is_empty()) {
+                return true;
+            }
+            let is_of_cluster =
+                object.addr.module == cluster.addr.module && kind(object).starts_with("kubeadm_");
+            is_of_cluster && changes_hosts(object)
+        };
+        let first = self.plan.objects.iter().find(comes_first)?;
+        Some(format!("the change of {} comes first", first.addr))
+    }
+
+    /// Returns the steps that upgrade the components and the add-ons.
+    fn upgrade_components(&mut self, rollout: &Rollout, nodes: &[Node<'_>], job: Job) -> Vec<Step> {
+        let mut selected: Vec<&Node<'_>> =
+            nodes.iter().filter(|node| node.has_old_components()).collect();
+        // Before 1.32, kubeadm has no phase for the add-ons alone.
+        if selected.is_empty() {
+            selected.extend(nodes.iter().find(|node| node.sees_old_addons()));
+        }
+        let Some(last) = selected.last() else { return Vec::new() };
+        let mut steps = Vec::new();
+        // A restore or a lost node may have undone what an earlier run did to the ConfigMaps.
+        let mut command = KubeadmUpgrade::Apply;
+        for node in &selected {
+            let versions = &node.upgrade.versions;
+            let Some(from) = &versions.components else { continue };
+            let programs = Component::ALL.map(Component::name);
+            let turn = node.turn(rollout, &programs, from, versions.is_unfinished);
+            steps.extend(node.upgrade.components(from, command, turn.guards));
+            command = KubeadmUpgrade::Node;
+            self.result.disruptions.push((job, turn.disruption));
+            self.result.warnings.extend(node.upgrade.warnings());
+        }
+        steps.extend(last.upgrade.until_addons_are_upgraded());
+        self.result.warnings.push(renewal_warning());
+        steps
+    }
+
+    fn upgrade_kubelet(&mut self, rollout: &Rollout, node: &Node<'_>) {
+        let versions = &node.upgrade.versions;
+        let Some(job) = node.job else { return };
+        let Some(from) = &versions.kubelet else { return };
+        if !is_behind(Some(from), &node.upgrade.to) {
+            return;
+        }
+        let turn = node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished);
+        let protection =
+            Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
+        self.result.protections.push((job, protection));
+        self.result.disruptions.push((job, turn.disruption));
+    }
+}
+
+/// The subcommand of `kubeadm upgrade` for a control plane node.
+#[derive(Clone, Copy)]
+enum KubeadmUpgrade {
+    /// Also puts the new version into the ConfigMaps. It can run again, on any node.
+    Apply,
+    /// Takes the version from the ConfigMaps.
+    Node,
+}
+
+/// A running node that declares a version.
+struct NodeUpgrade {
+    versions: NodeVersions,
+    /// The declared version.
+    to: String,
+    node: NodeAttrs,
+    running: Running,
+    declared: Declared,
+    /// The node's settings at the new version.
+    settings: Settings,
+    /// Those of the cluster's settings that decide its images.
+    images: Settings,
+    options: Options,
+    other_pods: other_pods::OtherPods,
+}
+
+impl NodeUpgrade {
+    /// Takes a `kubeadm_node` as refreshed and as planned, and its `kubeadm_cluster`.
+    ///
+    /// # Errors
+    /// Says why the settings at the version `to` are not known.
+    fn of(
+        versions: NodeVersions,
+        to: String,
+        [before, after]: [&Value; 2],
+        cluster: &Value,
+    ) -> Result<NodeUpgrade, String> {
+        let why = |refusal: Refusal| refusal.diagnostic.detail.trim_end_matches('.').to_owned();
+        let running = NodeAttrs::of(before).running().ok_or("kubeadm has not set it up")?;
+        let declared = Declared::of(after).map_err(why)?;
+        let inherited = Inherited {
+            version: &to,
+            encryption_file: running.encryption_file.as_deref(),
+            cgroup_driver: running.cgroup_driver.as_deref(),
+        };
+        let settings = declared.settings(&inherited).map_err(why)?;
+        let mut images = Declared::of(cluster).map_err(why)?.settings(&inherited).map_err(why)?;
+        // Workers get these too, and a flag may be a secret.
+        for component in Component::ALL {
+            images.cluster.remove(component.section());
+        }
+        let condition = NodeAttrs::of(before).condition();
+        Ok(NodeUpgrade {
+            versions,
+            to,
+            node: NodeAttrs::read(after).map_err(why)?,
+            running,
+            declared,
+            settings,
+            images,
+            options: Options::read(cluster).map_err(why)?,
+            other_pods: condition.map(|condition| condition.effect.other_pods).unwrap_or_default(),
+        })
+    }
+
+    fn host(&self) -> &Host {
+        &self.node.host
+    }
+
+    /// Pulls the new images, and has the new programs check the settings. Nothing stops.
+    fn stage(&self) -> Vec<Step> {
+        let host = self.host();
+        let node = NodeSettings {
+            name: Some(&self.node.node_name),
+            advertise_address: Some(ANY_ADDRESS),
+            cri_socket: self.options.cri_socket.as_deref(),
+            ..NodeSettings::default()
+        };
+        let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
+        let config = self.images.init_config(&node, &etcd);
+        let kubeadm = Binary::Kubeadm.staged(&self.to);
+        let mut steps = vec![
+            node::write(host, IMAGES_CONFIG, Content::Plain(config.as_bytes().into())),
+            node::command(host, &[&kubeadm, "config", "images", "pull", "--config", IMAGES_CONFIG]),
+            files::remove(host, IMAGES_CONFIG),
+        ];
+        let staged_dir = &binaries::staged_dir(&self.to);
+        steps.extend(trial::steps(host, staged_dir, &self.settings, self.node.address.is_some()));
+        steps
+    }
+
+    /// Upgrades the components.
+    ///
+    /// kubeadm puts the old manifests back if a pod does not start. Quorate adds no rollback: the
+    /// ConfigMaps and the add-ons may have changed, and going back is the operator's decision.
+    fn components(&self, from: &str, command: KubeadmUpgrade, guards: Guards) -> Vec<Step> {
+        let host = self.host();
+        let mut work = NodeWork::default();
+        if self.versions.is_unfinished {
+            work.prepare = UpgradeStage::Components.resume(host);
+            work.prepare.push(restart::until_ready(host));
+            work.prepare.push(self.until_endpoint_answers());
+        } else {
+            work.back_up.push(startup::gate(host, Stop::components()));
+            work.back_up.extend(UpgradeStage::Components.begin(host, from));
+        }
+        let upgrade = match command {
+            KubeadmUpgrade::Apply => {
+                let version = format!("v{}", self.to);
+                self.kubeadm_upgrade(&["apply", &version, "--yes", RENEW], &HEALTH_CHECKS)
+            }
+            KubeadmUpgrade::Node => self.kubeadm_upgrade(&["node", RENEW], &[]),
+        };
+        work.change.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
+        // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
+        for component in Component::ALL {
+            if let Some(listener) = self.running.listeners.get(component.name()) {
+                work.change.push(waits::until_started(
+                    &self.node,
+                    component,
+                    listener,
+                    OnCrash::Fail,
+                ));
+            }
+        }
+        // Until here, the old kubeadm can take the node back.
+        work.finish = binaries::activate_tools(host, &self.to);
+        work.finish.extend(UpgradeStage::Components.end(host));
+        let mut steps = Vec::new();
+        guards.around(work).surround(&mut steps);
+        steps
+    }
+
+    /// Names the operator's static pods that would keep a certificate that kubeadm renews.
+    fn warnings(&self) -> Vec<Diagnostic> {
+        other_pods::warnings(&self.node.node_name, &self.other_pods, &certificates::renewed_paths())
+    }
+
+    /// Fails unless kubeadm has upgraded its add-ons.
+    fn until_addons_are_upgraded(&self) -> Option<Step> {
+        let ask = addons::ask(self.host(), &self.declared)?;
+        Some(waits::until_addons_have(self.host(), ask, &self.to))
+    }
+
+    /// Upgrades the kubelet. The binary that systemd starts changes only after the drain, so that a
+    /// power cut never gives the old kubelet's pods to the new one.
+    fn kubelet(&self, from: &str, guards: Guards) -> Protection {
+        let host = self.host();
+        let mut prepare = Vec::new();
+        if self.versions.is_kubelet_unfinished {
+            prepare.extend(UpgradeStage::Kubelet.resume(host));
+            prepare.push(self.until_endpoint_answers());
+        } else {
+            prepare.push(startup::gate(host, Stop::kubelet()));
+            prepare.extend(UpgradeStage::Kubelet.begin(host, from));
+        }
+        prepare.extend(binaries::activate_tools(host, &self.to));
+        // A control plane node needs it if somebody else has upgraded its components, or if the
+        // last old node was replaced, so that no kubeadm has upgraded CoreDNS.
+        prepare.push(match self.node.address {
+            Some(_) => self.kubeadm_upgrade(&["node", WITHOUT_COMPONENTS], &[]),
+            None => self.kubeadm_upgrade(&["node"], &[]),
+        });
+        let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
+        restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
+        let mut change = binaries::activate_kubelet(host, from, &self.to);
+        change.extend(restart.clone());
+        // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
+        let replaced = binaries::kubelet_files();
+        let mut undo: Vec<Step> =
+            replaced.iter().flat_map(|path| UpgradeStage::Kubelet.put_back(host, path)).collect();
+        undo.push(Step::on(host, Op::DaemonReload));
+        undo.extend(restart);
+
+        let finish = UpgradeStage::Kubelet.end(host);
+        let work = NodeWork { prepare, change, undo: Some(undo), finish, ..NodeWork::default() };
+        let mut protection = guards.around(work);
+        protection.cleanup.push(waits::read_again(&self.node));
+        protection
+    }
+
+    /// kubeadm reads its settings through the endpoint, and the node may only just have booted.
+    fn until_endpoint_answers(&self) -> Step {
+        let others: Parts = Part::ALL.into_iter().filter(|part| *part != Part::Endpoint).collect();
+        gate::until_works(self.host(), &others)
+    }
+
+    fn kubeadm_upgrade(&self, arguments: &[&str], also_ignored: &[&str]) -> Step {
+        let mut ignored: Vec<&str> =
+            self.options.ignore_preflight_errors.iter().map(String::as_str).collect();
+        ignored.extend(also_ignored.iter().copied().filter(|check| !self.options.ignores(check)));
+        let ignore = format!("--ignore-preflight-errors={}", ignored.join(","));
+        let kubeadm = Binary::Kubeadm.staged(&self.to);
+        let mut words = vec![kubeadm.as_str(), "upgrade"];
+        words.extend(arguments);
+        if !ignored.is_empty() {
+            words.push(&ignore);
+        }
+        node::command(self.host(), &words)
+    }
+}
+
+fn changes_hosts(object: &ObjectChange<'_>) -> bool {
+    if !removal::leaving_nodes(object).is_empty() {
+        return true;
+    }
+    let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
+    object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
+}
+
+fn postponed(why: &str) -> Diagnostic {
+    let detail = format!("This plan upgrades no node, because {why}.");
+    let help = help!(
+        "Once that is settled, run `{}` again to go on with the upgrade.",
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
+    Diagnostic::warning("Kubernetes upgrade is postponed", detail).help(help)
+}
+
+fn renewal_warning() -> Diagnostic {
+    let detail = "kubeadm renews the certificates of each control plane node that it upgrades. \
+                  Your copies of the kubeconfig keep their old certificate.";
+    let save = Quorate::KubernetesKubeconfig.with("FILE");
+    Diagnostic::warning("Upgrade renews kubeadm's certificates", detail)
+        .help(help!("Save a new one afterward with `{}`.", save))
+}
+
+fn way_forward() -> Help {
+    help!(
+        "The upgrade has stopped. Repair the cause, correct the settings or replace the machine, \
+         and run `{}` again. It repeats no finished node.",
+        Quorate::Apply.scope(Scope::SameRun)
+    )
+}
+
+/// Says how to go on after a failure before the kubelets' turns.
+fn advice(nodes: &[Node<'_>]) -> Help {
+    let mut control_planes = nodes.iter().filter(|node| node.machine.is_control_plane);
+    if !control_planes.all(Node::has_old_components) {
+        return way_forward();
+    }
+    let Some(old) = nodes.iter().find_map(|node| node.upgrade.versions.components.as_ref()) else {
+        return way_forward();
+    };
+    way_forward()
+        + format!(
+            " Until a node has finished, you can also set `kubernetes_version` back to {old:?}."
+        )
+}

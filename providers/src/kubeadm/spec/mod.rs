@@ -1,0 +1,13 @@
+//! What a node should have. Nothing here contacts a host.
+
+pub mod certificates;
+pub(crate) mod component;
+pub(crate) mod declared;
+pub(crate) mod declared_file;
+pub mod encryption_config;
+pub(crate) mod keys;
+pub(crate) mod local_etcd;
+pub mod node_host;
+pub(crate) mod paths;
+pub(crate) mod registration;
+pub(crate) mod version;

@@ -1,0 +1,32 @@
+//! The Kubernetes versions that are declared, or that a host reports.
+
+use quorate_engine::provider::Refusal;
+
+use crate::attrs;
+use crate::kube::version::KubernetesVersion;
+
+/// Returns the version in an API server's manifest. In an image tag, kubeadm replaces `+` with `_`.
+pub(crate) fn version_in(manifest: &str) -> Option<String> {
+    let (_, rest) = manifest.split_once("kube-apiserver:v")?;
+    let is_in_tag = |letter: &char| letter.is_ascii_alphanumeric() || "._-".contains(*letter);
+    Some(rest.chars().take_while(is_in_tag).collect::<String>().replace('_', "+"))
+}
+
+/// Parses a version, ignoring a suffix such as `-rc.1` or `+vendor`.
+pub(crate) fn release_of(version: &str) -> Result<KubernetesVersion, Refusal> {
+    let numbers = version.split(['-', '+']).next().unwrap_or_default();
+    numbers.parse().map_err(|error| attrs::unusable("kubernetes_version", &error))
+}
+
+/// Returns a version that a host has reported, if it is one and is safe to print.
+pub(crate) fn reported_version(text: &str) -> Option<String> {
+    let version = text.trim().trim_start_matches('v');
+    let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".+-".contains(letter);
+    (version.chars().all(is_plain) && release_of(version).is_ok()).then(|| version.to_owned())
+}
+
+/// Returns true if `version` is known to be earlier than `other`.
+pub(crate) fn is_behind(version: Option<&str>, other: &str) -> bool {
+    let Some(Ok(release)) = version.map(release_of) else { return false };
+    release_of(other).is_ok_and(|other| other.is_ahead_of(release))
+}

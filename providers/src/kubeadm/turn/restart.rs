@@ -1,0 +1,234 @@
+//! Restarts one API server while another one serves, and the other components with it.
+
+use std::time::Duration;
+
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::world::{Ask, Host, Look, NodeEffect, Op, Reply, Step, WorldError};
+
+use super::manifest_edit::ManifestEdit;
+use crate::host::files;
+use crate::kubeadm::api::client::{readiness, readiness_of};
+use crate::kubeadm::commands::node;
+use crate::kubeadm::commands::programs::Programs;
+use crate::kubeadm::observe::health::gate;
+use crate::kubeadm::observe::in_effect;
+use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST};
+
+/// The timeout of each wait. The old process alone has a grace period of 30 seconds.
+const LIMIT: Duration = Duration::from_secs(300);
+/// The condition of the wait before a restart.
+const ANOTHER_SERVES: &str = "another serves";
+/// The condition of the wait after a restart.
+const READY: &str = "ready";
+/// The condition of the wait for processes that are newer than their manifests.
+const REPLACED: &str = "components replaced";
+
+/// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
+/// wait for the new process. `mark` must differ from that of the previous restart.
+pub(crate) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> Vec<Step> {
+    let flag = format!("--etcd-servers={servers}");
+    let edit = ManifestEdit::restart(Component::ApiServer, mark);
+    // The old process is still ready for a while, so only one newer than the manifest counts.
+    let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
+    let mut steps = Vec::from_iter(until_another_is_ready(host, nodes));
+    steps.push(startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))));
+    steps.push(edit.with_etcd_servers(servers.to_owned()).step(host));
+    steps.push(wait(host, READY, "the new API server is ready", vec![process, readiness(host)]));
+    steps
+}
+
+/// Returns the names of the components that `host` has, and the steps that restart them as they
+/// are. Unlike a signal, a new label also ends the kubelet's back-off.
+///
+/// # Errors
+/// Fails if the host is unreachable.
+pub async fn all_components(
+    look: &dyn Look,
+    host: &Host,
+    now: i64,
+) -> Result<(Vec<String>, Vec<Step>), WorldError> {
+    let queries =
+        Component::ALL.map(|component| files::ask_secret(host, &component.manifest()).query);
+    let replies = look.ask(host, queries.into()).await?;
+    let mut components = Vec::new();
+    for (component, reply) in Component::ALL.into_iter().zip(replies) {
+        if let Reply::File(_) = reply {
+            components.push(component);
+        }
+    }
+    let mut steps = replace_processes(host, &components, &format!("restart {now}"));
+    steps.push(in_effect::until_in_effect(host, Programs::components()));
+    Ok((components.iter().map(|component| component.name().to_owned()).collect(), steps))
+}
+
+/// Restarts the components after a repeated `kubeadm init` or `kubeadm join`. Those of the earlier
+/// attempt keep running, and have not read the keys and files that this one has written.
+pub(crate) fn after_repeated_setup(host: &Host) -> Vec<Step> {
+    // kubeadm has just written the manifests without a label, so any value is new.
+    let mut steps = replace_processes(host, &Component::ALL, "setup");
+    steps.push(until_ready(host));
+    steps
+}
+
+fn replace_processes(host: &Host, components: &[Component], occasion: &str) -> Vec<Step> {
+    let mut steps = Vec::new();
+    let mut processes = Vec::new();
+    for &component in components {
+        let manifest = component.manifest();
+        steps.push(ManifestEdit::restart(component, occasion).step(host));
+        processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
+    }
+    steps.push(wait(host, REPLACED, "the components have new processes", processes));
+    steps
+}
+
+/// Like [`until_another_is_ready`], but `host` itself queries the API servers at the `others` IP
+/// addresses. So the wait needs no access to their hosts, one of which may be off.
+pub(crate) fn until_another_address_is_ready(host: &Host, others: &[&String]) -> Option<Step> {
+    if others.is_empty() {
+        return None;
+    }
+    let mut asks = vec![readiness(host)];
+    asks.extend(others.iter().map(|address| readiness_of(host, address)));
+    Some(until_spare_is_ready(host, asks))
+}
+
+/// Waits until the API server on `host` is not the only ready one. Returns `None` if `nodes` has no
+/// other control plane node.
+pub fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
+    // The wait could never end, so a single API server restarts with an outage.
+    if nodes.len() <= 1 {
+        return None;
+    }
+    let others = nodes.iter().copied().filter(|other| *other != host);
+    let asks = [host].into_iter().chain(others).map(readiness).collect();
+    Some(until_spare_is_ready(host, asks))
+}
+
+/// `asks` has the readiness of the API server on `host`, and then that of the others.
+fn until_spare_is_ready(host: &Host, asks: Vec<Ask>) -> Step {
+    wait(host, ANOTHER_SERVES, "another API server is ready", asks)
+        .with_effect(NodeEffect::AwaitSpareApiServer)
+}
+
+/// Returns true for the wait that keeps the last ready API server from restarting.
+pub(crate) fn waits_for_another(step: &Step) -> bool {
+    step.effects.contains(&NodeEffect::AwaitSpareApiServer)
+}
+
+/// Waits until the API server on `host` is ready.
+pub fn until_ready(host: &Host) -> Step {
+    let asks = vec![node::process(host, &[API_SERVER]), readiness(host)];
+    wait(host, READY, "the API server is ready", asks)
+}
+
+fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
+    let condition = condition.into();
+    let what = what.to_owned();
+    Step::on(
+        host,
+        Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
+    )
+}
+
+/// Returns true if a step is one of this module's waits, or a [`gate`].
+pub fn is_wait(step: &Step) -> bool {
+    if startup::query_of_gate(step).is_some() || in_effect::is_wait(step) {
+        return true;
+    }
+    let Op::Await { condition, .. } = &step.op else { return false };
+    condition == READY
+        || condition == REPLACED
+        || condition == ANOTHER_SERVES
+        || gate::is_gate(step)
+}
+
+fn serves(readiness: &Reply) -> bool {
+    matches!(readiness, Reply::Http { status: 200, .. })
+}
+
+/// Returns true if a process that is newer than the manifest runs, and `/readyz` returned 200.
+pub(crate) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
+    node::runs(process) && serves(readiness)
+}
+
+/// Evaluates one of the waits in `steps`.
+pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+    if let Some(status) = startup::status(step, replies).or(in_effect::status(step, replies)) {
+        return status;
+    }
+    if let Some(status) = gate::status(step, replies) {
+        return status;
+    }
+    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
+    match (condition.as_str(), replies) {
+        (Some(ANOTHER_SERVES), [restarting, others @ ..]) => may_restart(restarting, others),
+        (Some(REPLACED), _) if replies.iter().all(node::runs) => WaitStatus::Met,
+        (Some(REPLACED), _) => WaitStatus::Pending("the kubelet has not started all".to_owned()),
+        (Some(READY), _) => has_started(replies),
+        _ => WaitStatus::unevaluated(),
+    }
+}
+
+/// Keeps the last ready API server running, because without it the Kubernetes API is unavailable.
+/// The arguments are responses to `/readyz`.
+fn may_restart(restarting: &Reply, others: &[Reply]) -> WaitStatus {
+    // Restarting an API server that does not serve takes nothing away, and may repair it.
+    if !serves(restarting) {
+        return WaitStatus::Met;
+    }
+    if others.iter().any(serves) {
+        return WaitStatus::Met;
+    }
+    WaitStatus::Pending("this is the only API server that is ready".to_owned())
+}
+
+/// Evaluates the replies about an API server's process and its `/readyz`.
+pub(crate) fn has_started(replies: &[Reply]) -> WaitStatus {
+    let why = match replies {
+        [process, readiness] if is_ready(process, readiness) => return WaitStatus::Met,
+        [process, _] if !node::runs(process) => "the kubelet has not started it".to_owned(),
+        [_, Reply::Http { status, .. }] => format!("/readyz returns status {status}"),
+        [_, Reply::Failed(failure)] => failure.message.clone(),
+        [_, Reply::Value(why)] => why.as_str().unwrap_or_default().to_owned(),
+        _ => "it is not listening yet".to_owned(),
+    };
+    WaitStatus::Pending(why)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_engine::world::Query;
+
+    use super::*;
+    use crate::testing::host;
+
+    fn http(status: u16) -> Reply {
+        Reply::Http { status, body: b"".as_slice().into() }
+    }
+
+    #[test]
+    fn only_status_200_from_a_process_newer_than_the_manifest_is_ready() {
+        let wait = steps(&host("a"), &[], "x", "1").pop().unwrap();
+        let Op::Await { asks, .. } = &wait.op else { panic!("expected a wait") };
+        let Query::Process { since, .. } = &asks[0].query else { panic!("expected a process") };
+        assert_eq!(since.as_deref(), Some(MANIFEST));
+        for (pids, status, is_met) in [(1, 200, true), (1, 403, false), (0, 200, false)] {
+            let found = awaited(&wait, &[Reply::Processes(vec![7; pids]), http(status)]);
+            assert_eq!(found == WaitStatus::Met, is_met, "{pids} {status}");
+        }
+    }
+
+    #[test]
+    fn last_ready_api_server_is_not_restarted() {
+        let a = host("a");
+        let b = host("b");
+        let gate = steps(&a, &[&a, &b], "x", "1").remove(0);
+        for (own, other, is_met) in [(200, 200, true), (200, 403, false), (500, 500, true)] {
+            let found = awaited(&gate, &[http(own), http(other)]);
+            assert_eq!(found == WaitStatus::Met, is_met, "{own} {other}");
+        }
+    }
+}
