@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::value::Value;
 
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 
 /// The files of one module: name and text.
 pub type ModuleFiles = &'static [(&'static str, &'static str)];

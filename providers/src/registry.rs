@@ -6,6 +6,7 @@ use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::plan::ScheduledPlan;
 use quorate_engine::provider::Registry;
 
+use crate::downloads::{Product, ReleaseData};
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards};
 use crate::kubeadm::{
@@ -13,7 +14,6 @@ use crate::kubeadm::{
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
-use crate::release::{Product, ReleaseData};
 use crate::{etcd, host, kubeadm};
 
 /// Lists every resource type and data source type, with the verifier. Commands use

@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::world::Reply;
-use quorate_providers::kube::encryption;
-use quorate_providers::kube::pod::{LOOPBACK_CLIENT_URLS, flag_in};
+use quorate_providers::kube_formats::encryption;
+use quorate_providers::kube_formats::pod::{LOOPBACK_CLIENT_URLS, flag_in};
 use quorate_providers::kubeadm::spec::encryption_config::layout::Layout;
 use quorate_providers::tls::bundle;
 use quorate_transport::fake::World;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 
 use quorate_providers::etcd::spec::settings_file::SettingsFormat;
-use quorate_providers::kube::pod::ParsedPod;
+use quorate_providers::kube_formats::pod::ParsedPod;
 use quorate_transport::fake::World;
 
 use super::access::binary_version;

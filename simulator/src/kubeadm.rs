@@ -8,7 +8,7 @@
 use std::ops::Range;
 
 use quorate_engine::world::{Query, Reply};
-use quorate_providers::kube::yaml;
+use quorate_providers::kube_formats::yaml;
 use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};

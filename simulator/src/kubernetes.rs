@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use quorate_engine::world::{Connection, EndedRun, Ending, ProcessOf, Query, Reply, Runs};
-use quorate_providers::kube::pod::flag_in;
+use quorate_providers::kube_formats::pod::flag_in;
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 use time::OffsetDateTime;

@@ -36,7 +36,7 @@ use quorate_providers::etcd_api::replies::rejected;
 use quorate_providers::etcd_api::{
     self, Call, Header, ListedMember, MemberList, Request, Rpc, Status,
 };
-use quorate_providers::kube::kubelet::DROP_IN_PATH;
+use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
 use quorate_providers::kubeadm::spec::encryption_config::layout::Key;

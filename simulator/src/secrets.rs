@@ -1,7 +1,7 @@
 //! Simulated Secrets. Only the keys with which they are stored matter.
 
 use quorate_engine::world::{EffectRequirement, Query, Reply, Requirement};
-use quorate_providers::kube::encryption::{Encryption, mount_in};
+use quorate_providers::kube_formats::encryption::{Encryption, mount_in};
 use quorate_providers::kubeadm::spec::encryption_config::layout::{Key, Layout};
 use quorate_transport::fake::World;
 use serde_json::json;

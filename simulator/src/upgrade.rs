@@ -6,7 +6,7 @@
 
 use quorate_engine::value::Value;
 use quorate_providers::attrs;
-use quorate_providers::kube::pod::flag_in;
+use quorate_providers::kube_formats::pod::flag_in;
 use quorate_providers::kubeadm::commands::binaries::Binary;
 use quorate_transport::fake::World;
 use serde_json::json;

@@ -4,7 +4,7 @@ use std::sync::{Mutex, PoisonError};
 
 use quorate_engine::diag::{Diagnostic, Fault};
 use quorate_engine::world::activity::Activity;
-use quorate_providers::release::{
+use quorate_providers::downloads::{
     DownloadEvent, LOCK_FILE, LockedReleaseData, Product, ReleaseStore,
 };
 

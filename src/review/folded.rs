@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::{Action, Cause, Drift, Plan, PlannedObject};
 use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
-use quorate_providers::kube::fields;
+use quorate_providers::kube_formats::fields;
 
 use super::attributes::is_hidden;
 use super::node_changes::is_kubeadm;

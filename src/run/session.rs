@@ -27,9 +27,9 @@ use quorate_engine::state::{Backend, Holder, LockedState, Overwrite, State, Stat
 use quorate_engine::value::{Text, Value};
 use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::restore;
+use quorate_providers::downloads::{Product, ReleaseData, ReleaseStore};
 use quorate_providers::modules::builtin_modules;
 use quorate_providers::pki::{PkiCertificate, Signers, dropped_serials, unknown_serials};
-use quorate_providers::release::{Product, ReleaseData, ReleaseStore};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::login::Login;

@@ -13,7 +13,7 @@ use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::plan::OfflinePlan;
 use quorate_engine::world::WorldError;
 use quorate_operations::backup::bucket::Bucket;
-use quorate_providers::release::LOCK_FILE;
+use quorate_providers::downloads::LOCK_FILE;
 use quorate_transport::connection::{Connection, Transport};
 use quorate_transport::error;
 

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_providers::release::DEFAULT_VERSION;
+use quorate_providers::downloads::DEFAULT_VERSION;
 use regex::Regex;
 
 use super::Workspace;

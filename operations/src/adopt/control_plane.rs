@@ -8,9 +8,9 @@ use quorate_engine::world::{Host, Look};
 use quorate_providers::etcd::spec::flags::host_of;
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::etcd_api::{self, Call};
-use quorate_providers::kube::kubeadm_config::ExternalEtcd;
-use quorate_providers::kube::pod::{flag_in, is_stacked};
-use quorate_providers::kube::release::CERTIFICATES_DIR;
+use quorate_providers::kube_formats::kubeadm_config::ExternalEtcd;
+use quorate_providers::kube_formats::pod::{flag_in, is_stacked};
+use quorate_providers::kube_formats::release::CERTIFICATES_DIR;
 use quorate_providers::kubeadm::adoption::{self, AdoptedNode, Reasons, RunningControlPlane};
 use quorate_providers::kubeadm::resource::cluster;
 

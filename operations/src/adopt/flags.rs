@@ -8,7 +8,7 @@ use quorate_providers::etcd::spec::lint;
 use quorate_providers::etcd::spec::listeners::Listener;
 use quorate_providers::etcd::spec::network::url;
 use quorate_providers::etcd::spec::version::release_in;
-use quorate_providers::kube::version::KubernetesVersion;
+use quorate_providers::kube_formats::version::KubernetesVersion;
 
 use super::RunningMember;
 

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::value::Value;
 use quorate_providers::etcd::spec::flags::Ports;
-use quorate_providers::kube::kubelet::DROP_IN_PATH;
-use quorate_providers::kube::pod::is_stacked;
-use quorate_providers::kube::release::{CERTIFICATES_DIR, DATA_DIR};
+use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
+use quorate_providers::kube_formats::pod::is_stacked;
+use quorate_providers::kube_formats::release::{CERTIFICATES_DIR, DATA_DIR};
 use quorate_providers::modules::Runner;
 use quorate_transport::path::parent;
 

@@ -9,9 +9,9 @@ use quorate_providers::attrs;
 use quorate_providers::etcd::spec::flags::{Ports, host_of};
 use quorate_providers::etcd::spec::network::{Network, port_of};
 use quorate_providers::etcd::topology::exchange::ask_one;
-use quorate_providers::kube::kubelet::DROP_IN_PATH;
-use quorate_providers::kube::pod::ParsedPod;
-use quorate_providers::kube::version::KubernetesVersion;
+use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
+use quorate_providers::kube_formats::pod::ParsedPod;
+use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::tls::{Certificate, PrivateKey, bundle};
 
 use super::process::{Process, Supervisor};

@@ -1,6 +1,6 @@
 //! Maps a path in a process's mount namespace to the corresponding path on the host.
 
-use quorate_providers::kube::pod::ParsedPod;
+use quorate_providers::kube_formats::pod::ParsedPod;
 use quorate_transport::path::below;
 
 /// The `/proc/*/mountinfo` tables of a process and of its host.

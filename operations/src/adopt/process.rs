@@ -9,7 +9,7 @@ use quorate_providers::etcd::spec::settings_file::SettingsFormat;
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::etcd::topology::member_host::kubeadm_certificates;
 use quorate_providers::etcd_api::Credentials;
-use quorate_providers::kube::pod::flags_in;
+use quorate_providers::kube_formats::pod::flags_in;
 
 use super::member::MANIFEST;
 use super::mounts::Mounts;

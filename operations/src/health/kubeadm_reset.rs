@@ -7,7 +7,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::world::Host;
 use quorate_providers::etcd::topology::clients::is_member;
-use quorate_providers::kube::release::DATA_DIR;
+use quorate_providers::kube_formats::release::DATA_DIR;
 use quorate_transport::path::below;
 
 use super::problem::Problem;

@@ -11,7 +11,7 @@ use quorate_providers::etcd::spec::version::{EtcdRelease, release_in};
 use quorate_providers::etcd::topology::clients::is_member;
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
-use quorate_providers::kube::version::KubernetesVersion;
+use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::kubeadm;
 use quorate_providers::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided};
 

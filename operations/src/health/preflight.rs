@@ -18,7 +18,7 @@ use quorate_providers::etcd::spec::member::{self, Inputs, Lifecycle};
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::requirement::{Need, check, tools};
 use quorate_providers::host::{files, runtime};
-use quorate_providers::kube::release::DATA_DIR;
+use quorate_providers::kube_formats::release::DATA_DIR;
 use quorate_providers::kubeadm::checks::upgrade;
 use quorate_providers::kubeadm::commands::binaries;
 use quorate_transport::path::parent;

@@ -9,9 +9,9 @@ use quorate_engine::state::rfc3339;
 use quorate_providers::advice::upgrade_by_hand;
 use quorate_providers::etcd::resource::cluster::ClusterAttrs;
 use quorate_providers::etcd::spec::version::EtcdVersion;
-use quorate_providers::kube::version::minor_of;
+use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::lint::Finding;
-use quorate_providers::releases::RELEASES;
+use quorate_providers::release_catalog::RELEASES;
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};

@@ -29,7 +29,7 @@ use quorate_providers::etcd::topology::startup::{self, Prevents};
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_providers::etcd_api::metrics::Metrics;
 use quorate_providers::etcd_api::{self, Call, ListedMember, MemberList, NO_LEADER, Response};
-use quorate_providers::kube::kubelet::MANIFESTS_DIR;
+use quorate_providers::kube_formats::kubelet::MANIFESTS_DIR;
 use quorate_providers::kubelet::failure_log::{self, Quote};
 use quorate_providers::units::size;
 

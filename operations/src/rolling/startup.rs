@@ -7,7 +7,7 @@ use quorate_providers::etcd::runner::test_pod;
 use quorate_providers::etcd::spec::member;
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd::topology::startup::{self, Obstacle, Prevents};
-use quorate_providers::kube::pod::ParsedPod;
+use quorate_providers::kube_formats::pod::ParsedPod;
 use quorate_providers::kubeadm;
 use quorate_transport::error;
 

@@ -12,10 +12,10 @@ use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::encryption::installed::{KeysReply, KeysRequest};
-use crate::kube::encryption::Encryption;
-use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
-use crate::kube::version::KubernetesVersion;
-use crate::kube::yaml;
+use crate::kube_formats::encryption::Encryption;
+use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube_formats::version::KubernetesVersion;
+use crate::kube_formats::yaml;
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, ObservedNode, Verdict};

@@ -9,8 +9,10 @@ use crate::attrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes};
 use crate::host::facts::Facts;
-use crate::kube::kubelet::{CONFIG_PATH, DROP_IN_PATH, EtcdKubelet, KUBELET_PATH, MANIFESTS_DIR};
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::kubelet::{
+    CONFIG_PATH, DROP_IN_PATH, EtcdKubelet, KUBELET_PATH, MANIFESTS_DIR,
+};
+use crate::kube_formats::version::KubernetesVersion;
 use crate::rules::{no_path, no_path_in_unit};
 
 /// containerd's default socket.

@@ -6,8 +6,8 @@ use quorate_engine::value::Value;
 
 use crate::host::facts::Facts;
 use crate::host::readiness::{self, Readiness, port_conflict};
-use crate::kube::kubelet::{EtcdKubelet, KUBELET_PATH};
-use crate::kube::version::{KubernetesVersion, Since};
+use crate::kube_formats::kubelet::{EtcdKubelet, KUBELET_PATH};
+use crate::kube_formats::version::{KubernetesVersion, Since};
 
 /// The kubelet's API and health ports, both on loopback.
 const KUBELET_PORTS: [u16; 2] = [10250, 10248];

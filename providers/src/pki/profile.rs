@@ -10,7 +10,7 @@ use quorate_engine::value::Value;
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
-use crate::kube::release::CERTIFICATES_DIR;
+use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::rules::{no_account, no_path};
 use crate::tls::{AltName, ExtendedUse, MemberNames, Profile, Subject, Template};
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::scope::{Extent, PlanOptions};
-use quorate_providers::kube::pod::flag_in;
+use quorate_providers::kube_formats::pod::flag_in;
 use quorate_simulator::{Simulation, api_server_manifest, fake_hosts};
 use quorate_transport::fake::{Fake, FakeFile, HostFault};
 

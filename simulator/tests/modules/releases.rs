@@ -11,7 +11,7 @@ use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{DataSource, Refusal, Registry};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
-use quorate_providers::release::{Product, ReleaseData};
+use quorate_providers::downloads::{Product, ReleaseData};
 use quorate_simulator::FOREIGN_BINARY;
 
 /// Provides every version, with binaries that simulated hosts can run.

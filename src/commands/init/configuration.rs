@@ -14,9 +14,9 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
 use quorate_operations::health::preflight;
 use quorate_operations::health::recommendations::new_cluster_out_of_support;
+use quorate_providers::downloads::DEFAULT_VERSION;
 use quorate_providers::host::routes::{self, Route};
 use quorate_providers::modules::{Runner, runner_for};
-use quorate_providers::release::DEFAULT_VERSION;
 
 use super::kubernetes::KubernetesArgs;
 use super::layout::{HARDENING, HARDENING_FILE, Layout};

@@ -6,9 +6,9 @@ use clap::Args as ClapArgs;
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::world::{Look, join_all};
 use quorate_operations::health::new_nodes;
+use quorate_providers::downloads::{ConfiguredVersion, DEFAULT_KUBERNETES_VERSION, Product};
 use quorate_providers::host::routes::Route;
 use quorate_providers::kubeadm::checks::subnets::{Subnets, address_in};
-use quorate_providers::release::{ConfiguredVersion, DEFAULT_KUBERNETES_VERSION, Product};
 
 use super::configuration::MemberArg;
 use crate::commands::status::ssh_host;

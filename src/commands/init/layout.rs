@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
+use quorate_providers::downloads::DEFAULT_VERSION;
 use quorate_providers::kubeadm::checks::subnets::Subnets;
 use quorate_providers::modules::Runner;
-use quorate_providers::release::DEFAULT_VERSION;
 
 use super::configuration::{CONFIGURATION, EtcdArgs, MemberArg, SNAPSHOTS, literal, quoted};
 use super::kubernetes::KubernetesArgs;

@@ -13,7 +13,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, Settings, UnsealMethods};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
-use quorate_providers::release::ConfiguredVersion;
+use quorate_providers::downloads::ConfiguredVersion;
 
 use crate::args::terraform_names;
 use crate::backend::{self, WORKING_DIR};

@@ -3,7 +3,7 @@
 //! The harmless settings are listed, and not the dangerous ones. An omission, or a flag of a future
 //! release, then costs a reviewer one line instead of hiding an access.
 
-use quorate_providers::release::Product;
+use quorate_providers::downloads::Product;
 
 use super::initial;
 use crate::review::changes::releases;

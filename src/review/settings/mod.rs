@@ -15,7 +15,7 @@ use quorate_engine::provider::schema::Role;
 use quorate_engine::scope::Goal;
 use quorate_engine::value::{Text, Value};
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
-use quorate_providers::kube::fields;
+use quorate_providers::kube_formats::fields;
 
 use super::schemas::{is_member, schema};
 use super::sections::host_label;

@@ -1,6 +1,6 @@
 //! Shows each of kubeadm's `extraVolumes` as one setting instead of four.
 
-use quorate_providers::kube::fields::Fields;
+use quorate_providers::kube_formats::fields::Fields;
 
 /// Replaces the fields of each volume with one in Docker's notation: `/on/host:/in/pod:ro`.
 pub fn merge(fields: &mut Fields) {

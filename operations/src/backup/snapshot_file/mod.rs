@@ -18,7 +18,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::hex;
 use quorate_engine::world::Host;
-use quorate_providers::kube::encryption::key_name_in;
+use quorate_providers::kube_formats::encryption::key_name_in;
 
 use self::bolt::{Database, ReadAt};
 

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::str::FromStr;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_providers::kube::yaml;
+use quorate_providers::kube_formats::yaml;
 use zeroize::Zeroizing;
 
 use self::api::Api;

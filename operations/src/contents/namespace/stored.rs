@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::suggest::nearest;
-use quorate_providers::kube::encryption::key_name_in;
+use quorate_providers::kube_formats::encryption::key_name_in;
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 

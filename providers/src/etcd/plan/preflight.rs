@@ -10,7 +10,7 @@ use crate::etcd::spec::flags::EtcdMember;
 use crate::etcd::spec::member::storage_dirs;
 use crate::host::facts::Facts;
 use crate::host::readiness::{self, Readiness, port_conflict};
-use crate::kube::release::DATA_DIR;
+use crate::kube_formats::release::DATA_DIR;
 
 /// Certificates are backdated by this much, so that they are valid on hosts with a slow clock.
 const MAX_CLOCK_SKEW_MS: i64 = 300_000;

@@ -21,7 +21,7 @@ use crate::etcd::spec::member::{Lifecycle, is_learner};
 use crate::etcd::topology::clients::{has_literal_members, is_member};
 use crate::etcd::topology::probe;
 use crate::host::files::is_moved;
-use crate::kube::pod::LOOPBACK_CLIENT_URLS;
+use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
 use crate::kubeadm::UsedEtcd;
 
 pub(super) fn check_files(model: &Model<'_>) -> Option<Diagnostic> {

@@ -7,8 +7,8 @@ use std::str::FromStr;
 
 use super::network::{Network, url};
 use super::version::{EtcdRelease, EtcdVersion};
-use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
-use crate::kube::version::{KubernetesVersion, Since};
+use crate::kube_formats::release::{CERTIFICATES_DIR, DATA_DIR};
+use crate::kube_formats::version::{KubernetesVersion, Since};
 
 /// The name that kubeadm gives to the etcd pod and its manifest.
 pub const POD_NAME: &str = "etcd";

@@ -151,7 +151,7 @@ fn weakness(flags: &Flags, side: &Side, url: &str) -> Option<Weakness> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::pod::flags_in;
+    use crate::kube_formats::pod::flags_in;
 
     const SECURE: &str = "--listen-client-urls=https://10.0.0.6:2379 --cert-file=/a \
                           --trusted-ca-file=/ca --listen-peer-urls=https://10.0.0.6:2380 \

@@ -12,8 +12,8 @@ use serde_json::{Map, Value};
 use super::flag_table::{Kind, flag_names, kind};
 use super::flags::Arg;
 use super::version::EtcdRelease;
-use crate::kube::duration::parse_duration;
-use crate::kube::yaml;
+use crate::kube_formats::duration::parse_duration;
+use crate::kube_formats::yaml;
 
 const CLIENT: &str = "client-transport-security";
 const PEER: &str = "peer-transport-security";

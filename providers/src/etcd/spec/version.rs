@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::kube::version::number;
-use crate::releases::{Advisory, Minor, RELEASES};
+use crate::kube_formats::version::number;
+use crate::release_catalog::{Advisory, Minor, RELEASES};
 
 /// An etcd version read from an image tag, such as `3.5.16-0`.
 ///

@@ -25,7 +25,7 @@ use crate::etcd::spec::member::{Inputs, Lifecycle, is_learner};
 use crate::etcd_api::{Call, Credentials};
 use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
-use crate::kube::release::{CERTIFICATES_DIR, DATA_DIR};
+use crate::kube_formats::release::{CERTIFICATES_DIR, DATA_DIR};
 use crate::kubelet::failure_log;
 
 /// The flag that sets the time between Raft heartbeats, in milliseconds.

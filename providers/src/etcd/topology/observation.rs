@@ -15,7 +15,7 @@ use crate::etcd::runner::{bootstrap_guard, is_guarded};
 use crate::etcd::spec::flags::{Ports, https};
 use crate::etcd::spec::listeners::Listener;
 use crate::etcd_api::{Call, Denial};
-use crate::kube::pod::ParsedPod;
+use crate::kube_formats::pod::ParsedPod;
 use crate::tls::bundle;
 
 /// A member and its host. Whatever the host could not tell is absent.

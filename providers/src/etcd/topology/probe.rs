@@ -19,7 +19,7 @@ use crate::etcd::spec::network::url;
 use crate::etcd_api::view::{cluster_version, metric};
 use crate::etcd_api::{Credentials, failure_kind};
 use crate::host::files;
-use crate::kube::release::CERTIFICATES_DIR;
+use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::tls::bundle;
 
 /// Returns the key that identifies a member, or `None` if its attributes are unknown.

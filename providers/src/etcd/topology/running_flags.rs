@@ -7,7 +7,7 @@ use super::exchange::Ask;
 use crate::etcd::runner::Flags;
 use crate::etcd::spec::data_dir;
 use crate::etcd::spec::settings_file::{SettingsFormat, flags_in_variables};
-use crate::kube::pod::flags_in;
+use crate::kube_formats::pod::flags_in;
 
 /// Returns the settings of the etcd that uses a data directory, by flag name. Returns `None` if
 /// there is no such process, or if its settings cannot be read.

@@ -11,8 +11,8 @@ use serde_json::Value as Json;
 
 use super::read_if_exists;
 use super::settings::Draft;
-use crate::kube::container::Container;
-use crate::kube::{encryption, flag_files};
+use crate::kube_formats::container::Container;
+use crate::kube_formats::{encryption, flag_files};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::is_kubeadm_file;
 

@@ -15,7 +15,7 @@ use quorate_engine::world::{Host, Look, Query, Reply, WantContent, join_all};
 use serde_json::{Map, Value as Json, json};
 
 use self::settings::Draft;
-use crate::kube::pod::{flag_in, is_stacked};
+use crate::kube_formats::pod::{flag_in, is_stacked};
 use crate::kubeadm::api::client::{self, Route};
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, Verdict};

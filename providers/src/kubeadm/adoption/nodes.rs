@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::input;
-use crate::kube::node_marks::CONTROL_PLANE_LABEL;
-use crate::kube::taint::Taint;
+use crate::kube_formats::node_marks::CONTROL_PLANE_LABEL;
+use crate::kube_formats::taint::Taint;
 use crate::kubeadm::api::client::{self, Route};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::{elements, object_in};

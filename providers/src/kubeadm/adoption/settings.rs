@@ -8,12 +8,12 @@ use regex::Regex;
 use serde_json::{Map, Value as Json, json};
 
 use super::{AdoptedFile, input};
-use crate::kube::container::Container;
-use crate::kube::encryption;
-use crate::kube::fields::{self, Fields};
-use crate::kube::kubeadm_config::ENCRYPTION_VOLUME;
-use crate::kube::pod::flags_in;
-use crate::kube::release::CERTIFICATES_DIR;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::encryption;
+use crate::kube_formats::fields::{self, Fields};
+use crate::kube_formats::kubeadm_config::ENCRYPTION_VOLUME;
+use crate::kube_formats::pod::flags_in;
+use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::kubeadm::api::response::elements;
 use crate::kubeadm::observe::drift::is_zero_value;
 use crate::kubeadm::spec::component::Component;

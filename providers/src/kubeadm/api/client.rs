@@ -25,9 +25,9 @@ use super::kubeconfig::Kubeconfig;
 use super::request::envelope;
 use super::response::response_body;
 use crate::host::steps;
-use crate::kube::kubeadm_config::{ExternalEtcd, Settings};
-use crate::kube::pod::flag_in;
-use crate::kube::yaml;
+use crate::kube_formats::kubeadm_config::{ExternalEtcd, Settings};
+use crate::kube_formats::pod::flag_in;
+use crate::kube_formats::yaml;
 use crate::kubeadm::spec::local_etcd::LocalEtcd;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, MANIFEST};
 

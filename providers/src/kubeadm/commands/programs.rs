@@ -6,7 +6,7 @@ use quorate_engine::world::{Query, Reply, Requirement, WantContent, WorldError};
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 
-use crate::kube::container::Container;
+use crate::kube_formats::container::Container;
 use crate::kubeadm::spec::component::Component;
 
 /// Some programs of a node. A check ignores those that the node does not run.

@@ -10,9 +10,9 @@ use serde_json::{Value as Json, json};
 
 use super::usage::{self, Usage, UsageRequest};
 use crate::attrs::typed::stored_as_json;
-use crate::kube::container::Container;
-use crate::kube::encryption::{self, Encryption};
-use crate::kube::flag_files;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::encryption::{self, Encryption};
+use crate::kube_formats::flag_files;
 use crate::kubeadm::api::client;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::commands::{backup, programs};

@@ -11,7 +11,7 @@ use serde_json::json;
 use super::installed::InstalledFile;
 use crate::etcd_api::Credentials;
 use crate::etcd_api::client::Session;
-use crate::kube::container::Container;
+use crate::kube_formats::container::Container;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::spec::encryption_config::cipher;
 use crate::kubeadm::spec::encryption_config::layout::{Key, is_wildcard};

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::attrs::typed::record;
-use crate::kube::encryption::{self, Encryption, Mount};
-use crate::kube::fields::{self, Fields};
-use crate::kube::kubeadm_config::Settings;
-use crate::kube::pod::flag_in;
+use crate::kube_formats::encryption::{self, Encryption, Mount};
+use crate::kube_formats::fields::{self, Fields};
+use crate::kube_formats::kubeadm_config::Settings;
+use crate::kube_formats::pod::flag_in;
 use crate::kubeadm::api::client::Client;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::spec::keys::{CA, Keys, PKI};

@@ -8,8 +8,8 @@ use quorate_engine::provider::Refusal;
 use super::other_pods::OtherPods;
 use super::reading::{Documents, Reading};
 use crate::attrs::typed::{Names, record};
-use crate::kube::fields::Fields;
-use crate::kube::{encryption, flag_files};
+use crate::kube_formats::fields::Fields;
+use crate::kube_formats::{encryption, flag_files};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 

@@ -14,9 +14,9 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::kube::container::Container;
-use crate::kube::fields::Fields;
-use crate::kube::flag_files;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::fields::Fields;
+use crate::kube_formats::flag_files;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::commands::programs::{self, Programs};
 use crate::kubeadm::spec::paths::KUBELET_CONFIG;

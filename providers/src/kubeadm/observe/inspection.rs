@@ -4,9 +4,9 @@ use quorate_engine::world::{Host, Look};
 
 use super::drift::{self, CONFIG_MAPS, why_not_generated};
 use super::reading::{Documents, Reading, ReadingRequest, Versions};
-use crate::kube::container::Container;
-use crate::kube::fields::Fields;
-use crate::kube::kubeadm_config::Settings;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::fields::Fields;
+use crate::kube_formats::kubeadm_config::Settings;
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;

@@ -11,7 +11,7 @@ use quorate_transport::path::objection;
 use quorate_transport::services::Caller;
 use quorate_transport::sh;
 
-use crate::kube::container::Container;
+use crate::kube_formats::container::Container;
 use crate::kubeadm::commands::programs;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths;

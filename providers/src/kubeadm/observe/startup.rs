@@ -18,8 +18,8 @@ use serde_json::json;
 
 use super::reading::ReadingRequest;
 use crate::host::startup::{self, Obstacle, Prevents, StartNeed};
-use crate::kube::container::Container;
-use crate::kube::flag_files;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::flag_files;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::commands::binaries::Binary;
 use crate::kubeadm::commands::node;

@@ -19,7 +19,7 @@ use crate::host::facts::Facts;
 use crate::host::readiness::{Readiness, port_conflict};
 use crate::host::startup::starts_runtime;
 use crate::host::steps;
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::node::Options;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::version::release_of;

@@ -7,7 +7,7 @@ use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Host;
 
 use super::survey::Nodes;
-use crate::kube::version::minor_of;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::resource::join;
 use crate::kubeadm::resource::node_config::versions::NodeVersions;
 use crate::kubeadm::spec::node_host::NodeHost;

@@ -15,7 +15,7 @@ use super::{Planner, Rank, kind};
 use crate::attrs;
 use crate::host::node_programs::{self, KUBELET};
 use crate::host::unit;
-use crate::kube::version::minor_of;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::observe::startup::{self, Stop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::turn::guards::NodeWork;

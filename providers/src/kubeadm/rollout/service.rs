@@ -18,7 +18,7 @@ use super::turns::Rollout;
 use super::{Planner, Rank, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::steps;
-use crate::kube::kubelet::MANIFESTS_DIR;
+use crate::kube_formats::kubelet::MANIFESTS_DIR;
 use crate::kubeadm::commands::backup::Backups;
 use crate::kubeadm::commands::node::command;
 use crate::kubeadm::observe::health::Part;

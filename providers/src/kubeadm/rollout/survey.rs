@@ -7,7 +7,7 @@ use quorate_engine::world::{Host, Look, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::kube::taint::CONTROL_PLANE_TAINT;
+use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::api::drain::{self, NodeQuery, Pods};
 use crate::kubeadm::api::request;

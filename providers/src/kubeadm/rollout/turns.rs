@@ -12,8 +12,8 @@ use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDra
 use quorate_engine::world::{Host, Reply, Step};
 
 use super::survey::{ApiServer, Nodes, Survey};
-use crate::kube::taint::CONTROL_PLANE_TAINT;
-use crate::kube::version::minor_of;
+use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::drain;
 use crate::kubeadm::api::drain::cordon::{Cordon, Ready, Scheduling};
 use crate::kubeadm::observe::health::{Part, Parts, gate};

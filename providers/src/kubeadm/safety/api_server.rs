@@ -8,7 +8,7 @@ use serde::Deserialize as _;
 
 use super::NodeRollout;
 use crate::host::node_programs::KUBELET;
-use crate::kube::version::minor_of;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::rollout::existing_nodes::ExistingNode;
 use crate::kubeadm::rollout::survey::Survey;
 use crate::kubeadm::spec::paths::API_SERVER;

@@ -12,7 +12,7 @@ use quorate_engine::digest::sha256_hex;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
 
 use crate::host::files;
-use crate::kube::fields::{self, Fields};
+use crate::kube_formats::fields::{self, Fields};
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::cluster::{ControlPlaneAttrs, KIND as CLUSTER};
 use crate::kubeadm::resource::{join, node_config};

@@ -7,7 +7,7 @@ use quorate_engine::world::NodeEffect;
 
 use super::{NodeJob, NodeRollout};
 use crate::host::node_programs::KUBELET;
-use crate::kube::version::minor_of;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::rollout::existing_nodes::ExistingNode;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {

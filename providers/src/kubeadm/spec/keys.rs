@@ -15,9 +15,9 @@ use zeroize::Zeroizing;
 
 use super::declared::objection_to_path;
 use super::paths;
-use crate::kube::encryption::Encryption;
-use crate::kube::kubeadm_config::Settings;
-use crate::kube::yaml;
+use crate::kube_formats::encryption::Encryption;
+use crate::kube_formats::kubeadm_config::Settings;
+use crate::kube_formats::yaml;
 
 /// The certificate of the cluster CA.
 pub(crate) const CA: &str = "/etc/kubernetes/pki/ca.crt";

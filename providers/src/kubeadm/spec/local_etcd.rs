@@ -6,7 +6,7 @@ use quorate_engine::digest::sha256_hex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::kube::release::DATA_DIR;
+use crate::kube_formats::release::DATA_DIR;
 
 /// The part of `etcd.local` that Quorate sets.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]

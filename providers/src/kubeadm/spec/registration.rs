@@ -9,7 +9,7 @@ use quorate_engine::value::Value;
 
 use crate::attrs::typed::{attributes, record};
 use crate::host::facts::Facts;
-use crate::kube::taint::Taint;
+use crate::kube_formats::taint::Taint;
 
 /// The flags of a kubelet, by their names without dashes.
 pub(crate) type Flags = BTreeMap<String, String>;

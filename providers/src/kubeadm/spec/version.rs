@@ -3,7 +3,7 @@
 use quorate_engine::provider::Refusal;
 
 use crate::attrs;
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 
 /// Returns the version in an API server's manifest. In an image tag, kubeadm replaces `+` with `_`.
 pub(crate) fn version_in(manifest: &str) -> Option<String> {

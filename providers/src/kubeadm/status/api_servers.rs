@@ -12,7 +12,7 @@ use quorate_engine::world::{
 use quorate_transport::error;
 
 use crate::host::files;
-use crate::kube::pod::is_stacked;
+use crate::kube_formats::pod::is_stacked;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::spec::paths::{self, MANIFEST, STOPPED};
 

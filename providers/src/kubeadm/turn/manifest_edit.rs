@@ -14,7 +14,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use crate::kube::yaml;
+use crate::kube_formats::yaml;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::spec::component::Component;
 

@@ -34,7 +34,7 @@ use crate::etcd::spec::member::{self, Lifecycle};
 use crate::etcd::topology::member_host::MemberHost;
 use crate::etcd::topology::probe;
 use crate::etcd_api::{self, Call, Credentials, MemberList, Poll, Status};
-use crate::kube::release::CERTIFICATES_DIR;
+use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::kubelet::failure_log;
 use crate::rules::no_path;
 use crate::{attrs, import_id};

@@ -27,7 +27,7 @@ use crate::etcd::spec::manifest::{self, MANIFEST_MODE};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle, Pod};
 use crate::etcd::wait;
 use crate::host::files;
-use crate::kube::pod::{ParsedPod, same_pod};
+use crate::kube_formats::pod::{ParsedPod, same_pod};
 use crate::kubelet::failure_log;
 use crate::{attrs, import_id};
 

@@ -35,8 +35,8 @@ use crate::etcd::spec::flags::{EtcdImage, EtcdMember, TlsFiles};
 use crate::etcd::spec::member::{self, Inputs, LoadedPeerCas};
 use crate::etcd::spec::settings_file::SettingsFormat;
 use crate::host::{files, unit};
-use crate::kube::release::DATA_DIR;
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::release::DATA_DIR;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::rules::{no_account, no_path, no_path_in_unit, no_unit};
 
 /// How to remove a drop-in while keeping the member restartable at all times.

@@ -8,7 +8,7 @@ use quorate_transport::path::below;
 use super::Setting;
 use super::flag_table::Kind;
 use crate::etcd::spec::flags::EtcdMember;
-use crate::kube::duration::parse_duration;
+use crate::kube_formats::duration::parse_duration;
 use crate::lint::Finding;
 
 /// The values that Go's `strconv.ParseBool` accepts.

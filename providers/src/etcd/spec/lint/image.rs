@@ -4,9 +4,9 @@ use quorate_engine::advice::{Help, help};
 
 use crate::etcd::spec::flags::EtcdImage;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::lint::Finding;
-use crate::releases::RELEASES;
+use crate::release_catalog::RELEASES;
 
 /// The first release in `releases.yaml`.
 const OLDEST: EtcdRelease = EtcdRelease::v3(4, 0);

@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::flags::{EtcdMember, https};
-use crate::kube::pod::TRUSTED_CAS_ANNOTATION;
-use crate::kube::release::V1BETA4;
-use crate::kube::version::{KubernetesVersion, Since};
-use crate::kube::yaml::{self, without_nulls};
+use crate::kube_formats::pod::TRUSTED_CAS_ANNOTATION;
+use crate::kube_formats::release::V1BETA4;
+use crate::kube_formats::version::{KubernetesVersion, Since};
+use crate::kube_formats::yaml::{self, without_nulls};
 
 /// Mode of the manifest file.
 pub(crate) const MANIFEST_MODE: u32 = 0o600;

@@ -5,7 +5,7 @@
 use serde_json::{Value, json};
 
 use crate::etcd::spec::flags::{EtcdMember, Ports, StartupLimit};
-use crate::kube::version::Since;
+use crate::kube_formats::version::Since;
 
 /// `/livez` and `/readyz`, and a readiness probe (kubernetes/kubeadm issue 3039).
 const LIVEZ: Since = Since::minor(31);

@@ -13,8 +13,8 @@ use serde_json::{Value as Json, json};
 
 use super::cordon::{self, Ready, Scheduling};
 use super::pods::{Pod, Pods};
-use crate::kube::node_marks::NodeMarks;
-use crate::kube::taint::TaintChange;
+use crate::kube_formats::node_marks::NodeMarks;
+use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, Client, Route};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::request::NodeRequest;

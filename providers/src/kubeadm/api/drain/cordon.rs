@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::pods::ignores_cordon;
-use crate::kube::node_marks::set;
+use crate::kube_formats::node_marks::set;
 use crate::kubeadm::api::response::elements;
 
 /// The annotation of a node that Quorate has cordoned.

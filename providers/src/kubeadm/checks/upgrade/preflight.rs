@@ -8,7 +8,7 @@ use super::removed_apis;
 use super::start::{check_healthy, version_before_start};
 use crate::attrs;
 use crate::host::facts::Facts;
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::observe::health::Readiness;
 use crate::kubeadm::resource::cluster::{ControlPlaneAttrs, KIND as CLUSTER};

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Look, Reply};
 
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::api::client::{self, Route};
 use crate::kubeadm::resource::node_config::version_checks::list;
 use crate::kubelet::failure_log::plain;

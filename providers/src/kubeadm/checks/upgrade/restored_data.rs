@@ -2,7 +2,7 @@
 
 use quorate_engine::diag::Diagnostic;
 
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::resource::node_config::version_checks::parse;
 
 /// Compares the version in a snapshot with that of the `target` control plane, and returns a

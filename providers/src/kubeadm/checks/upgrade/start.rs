@@ -9,7 +9,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
 
 use crate::attrs;
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::cluster::{Captured, ControlPlaneAttrs, KIND as CLUSTER};
 use crate::kubeadm::resource::node_config::version_checks::{self, parse};

@@ -8,9 +8,9 @@ use quorate_transport::sh::quote;
 use serde_json::Value as Json;
 
 use crate::host::files;
-use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
-use crate::kube::pod::LOOPBACK_CLIENT_URLS;
-use crate::kube::yaml;
+use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
+use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
+use crate::kube_formats::yaml;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::reading::{ANY_ADDRESS, ANY_SOCKET};
 use crate::kubeadm::spec::component::Component;

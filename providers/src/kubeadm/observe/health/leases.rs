@@ -7,8 +7,8 @@ use std::time::Duration;
 use quorate_engine::world::{EndedRun, Ending, Reply};
 
 use super::{evidence, unix_time};
-use crate::kube::fields::Fields;
-use crate::kube::pod::is_false;
+use crate::kube_formats::fields::Fields;
+use crate::kube_formats::pod::is_false;
 use crate::kubeadm::api::response::object_in;
 use crate::kubeadm::spec::component::Component;
 use crate::kubelet::failure_log::plain;

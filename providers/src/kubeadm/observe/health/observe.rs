@@ -15,8 +15,8 @@ use super::nodes::NodeObject;
 use super::{
     Cause, NodeHealth, Part, Readiness, UnfinishedChanges, Verdict, evidence, probes, unix_time,
 };
-use crate::kube::container::Container;
-use crate::kube::fields::{self, Fields};
+use crate::kube_formats::container::Container;
+use crate::kube_formats::fields::{self, Fields};
 use crate::kubeadm::api::client::{self, Route};
 use crate::kubeadm::api::kubeconfig::Kubeconfig;
 use crate::kubeadm::api::request::NodeRequest;

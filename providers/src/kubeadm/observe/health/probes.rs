@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use quorate_engine::world::Reply;
 
 use super::{Cause, Readiness, Verdict};
-use crate::kube::fields::Fields;
+use crate::kube_formats::fields::Fields;
 use crate::kubeadm::spec::component::Component;
 use crate::kubelet::failure_log::plain;
 
@@ -99,7 +99,7 @@ pub(crate) fn listener<'v>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::fields;
+    use crate::kube_formats::fields;
 
     #[test]
     fn named_ports_are_resolved_and_other_kinds_of_probes_are_left_out() {

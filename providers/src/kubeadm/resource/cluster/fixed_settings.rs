@@ -9,7 +9,7 @@ use quorate_engine::provider::{PlanRequest, Refusal};
 
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::kube::fields::{self, Fields};
+use crate::kube_formats::fields::{self, Fields};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, is_reconfigurable};
 
 const ENDPOINT: &str = "controlPlaneEndpoint";

@@ -38,7 +38,7 @@ use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
 use crate::host::steps;
-use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
+use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::observe::capture::{

@@ -6,7 +6,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 
 use crate::etcd_api::{self, Call, Credentials};
-use crate::kube::kubeadm_config::ExternalEtcd;
+use crate::kube_formats::kubeadm_config::ExternalEtcd;
 
 /// The condition of the [`gate`].
 pub(super) const CONDITION: &str = "unused etcd";

@@ -29,7 +29,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::host::facts::Facts;
 use crate::host::files;
-use crate::kube::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::spec::declared::Declared;

@@ -19,8 +19,8 @@ use quorate_engine::world::{
 
 use crate::attrs::typed::Names;
 use crate::host::steps;
-use crate::kube::fields;
-use crate::kube::taint::{Taint, TaintChange};
+use crate::kube_formats::fields;
+use crate::kube_formats::taint::{Taint, TaintChange};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::node_host::NodeHost;

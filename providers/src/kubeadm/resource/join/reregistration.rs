@@ -12,8 +12,8 @@ use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
 
 use super::registered::Registered;
 use crate::host::{steps, unit};
-use crate::kube::node_marks::{self, NodeMarks};
-use crate::kube::taint::TaintChange;
+use crate::kube_formats::node_marks::{self, NodeMarks};
+use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, Route};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;

@@ -14,7 +14,7 @@ use super::{NodeAttrs, RENEW_ONLY, SCHEMA, installation, version_checks, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files;
-use crate::kube::fields;
+use crate::kube_formats::fields;
 use crate::kubeadm::observe::condition::{Condition, Running};
 use crate::kubeadm::observe::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
 use crate::kubeadm::observe::other_pods;

@@ -3,7 +3,7 @@
 use quorate_engine::diag::Diagnostic;
 
 use super::versions::NodeVersions;
-use crate::kube::version::{KubernetesVersion, minor_of};
+use crate::kube_formats::version::{KubernetesVersion, minor_of};
 use crate::kubeadm::spec::version::release_of;
 
 /// The number of minor versions by which a kubelet may be older than an API server.

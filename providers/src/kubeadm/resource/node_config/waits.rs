@@ -9,7 +9,7 @@ use serde_json::json;
 
 use super::NodeAttrs;
 use crate::host::{files, steps};
-use crate::kube::fields::Fields;
+use crate::kube_formats::fields::Fields;
 use crate::kubeadm::api::{client, request};
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::addons;

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::keyring::Keyring;
 use super::layout::Key;
-use crate::kube::encryption::key_name_in;
+use crate::kube_formats::encryption::key_name_in;
 
 type Block = [u8; 16];
 

@@ -11,8 +11,8 @@ use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::layout::{IDENTITY, Key, Layout, single_providers};
-use crate::kube::encryption::{API_VERSION, KIND, items};
-use crate::kube::yaml;
+use crate::kube_formats::encryption::{API_VERSION, KIND, items};
+use crate::kube_formats::yaml;
 use crate::kubeadm::spec::keys::unseal_json;
 
 /// The provider of generated keys. `aescbc` is open to padding oracles, and an `aesgcm` key must be

@@ -9,7 +9,7 @@ use serde_json::Value as Json;
 
 use super::source::problem_of_names;
 use crate::attrs::typed::stored_as_json;
-use crate::kube::encryption::{items, with_one_key};
+use crate::kube_formats::encryption::{items, with_one_key};
 
 /// The provider that stores plaintext. It counts as a key, because both rules apply to it.
 pub(crate) const IDENTITY: &str = "identity";

@@ -8,7 +8,7 @@ use super::cipher;
 use super::layout::{Key, single_providers};
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::kube::encryption::{Encryption, items};
+use crate::kube_formats::encryption::{Encryption, items};
 use crate::kubeadm::spec::declared::DeclaredAttrs;
 use crate::kubeadm::spec::declared_file::DeclaredFile;
 

@@ -6,8 +6,8 @@ use std::path::Path;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 
-use super::checksums::LOCK_FILE;
-use super::product::{Artifact, Product, Release};
+use crate::downloads::checksums::LOCK_FILE;
+use crate::downloads::product::{Artifact, Product, Release};
 
 pub(super) fn not_locked(release: &Release, artifact: Artifact) -> Diagnostic {
     let entry = release.entry(artifact);

@@ -6,13 +6,13 @@
 
 mod control_plane;
 
-pub use control_plane::ExternalEtcd;
-pub(crate) use control_plane::{ENCRYPTION_VOLUME, NodeSettings, Settings};
+pub use self::control_plane::ExternalEtcd;
+pub(crate) use self::control_plane::{ENCRYPTION_VOLUME, NodeSettings, Settings};
 
 use serde_json::Value;
 
-use super::version::KubernetesVersion;
-use super::yaml::{self, without_nulls};
+use crate::kube_formats::version::KubernetesVersion;
+use crate::kube_formats::yaml::{self, without_nulls};
 
 /// An error rendering a kubeadm configuration file.
 #[derive(Debug, thiserror::Error)]

@@ -12,8 +12,8 @@ use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
-use super::{Product, Release, Selection, check_version, no_mirror, schema_of};
 use crate::attrs::typed::Names;
+use crate::downloads::{Product, Release, Selection, check_version, no_mirror, schema_of};
 
 /// A version of a product and its source. Only the hosts know which architectures they need.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use serde_json::{Map, Value};
 
-use super::container::Container;
-use super::yaml::without_nulls;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::yaml::without_nulls;
 
 /// The annotation that records the CAs a pod was restarted for. Changing it restarts the pod.
 pub(crate) const TRUSTED_CAS_ANNOTATION: &str = "quorate/trusted-cas";

@@ -9,11 +9,11 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
-use super::errors::not_locked;
-use super::store::{Permit, read_lock};
-use super::{Artifact, Product, Release, Selection, check_version, schema_of};
 use crate::attrs;
 use crate::attrs::typed::Names;
+use crate::downloads::errors::not_locked;
+use crate::downloads::store::{Permit, read_lock};
+use crate::downloads::{Artifact, Product, Release, Selection, check_version, schema_of};
 
 /// Stands for the checksum of a binary that only its archive can tell.
 const NOT_DOWNLOADED: &str = "(known after download)";

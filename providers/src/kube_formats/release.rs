@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::version::{KubernetesVersion, Since};
-use crate::releases::RELEASES;
+use crate::kube_formats::version::{KubernetesVersion, Since};
+use crate::release_catalog::RELEASES;
 
 /// kubeadm's default etcd data directory.
 pub const DATA_DIR: &str = "/var/lib/etcd";
@@ -45,8 +45,8 @@ impl KubernetesVersion {
 
 #[cfg(test)]
 mod tests {
-    use super::super::version::OLDEST_MINOR;
     use super::*;
+    use crate::kube_formats::version::OLDEST_MINOR;
 
     fn at(text: &str) -> KubernetesVersion {
         text.parse().unwrap()

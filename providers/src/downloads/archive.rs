@@ -7,8 +7,8 @@ use std::path::{Component, Path};
 
 use flate2::read::GzDecoder;
 
-use super::Release;
-use super::download::{self, MAX_SIZE};
+use crate::downloads::Release;
+use crate::downloads::download::{self, MAX_SIZE};
 
 /// Streams the name and content of each binary to `consume`, and returns the results by name.
 pub(super) fn binaries<T>(

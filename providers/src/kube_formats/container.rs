@@ -6,7 +6,7 @@ use quorate_transport::path::below;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::pod::flags_in;
+use crate::kube_formats::pod::flags_in;
 
 /// The command line and the volumes of a container.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

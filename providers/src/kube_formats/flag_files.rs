@@ -3,9 +3,9 @@
 
 use quorate_transport::path::below;
 
-use super::container::Container;
-use super::encryption;
-use super::pod::flags_in;
+use crate::kube_formats::container::Container;
+use crate::kube_formats::encryption;
+use crate::kube_formats::pod::flags_in;
 
 /// How the names of the flags end that name a file to read. A list of whole names would miss the
 /// flags of the next release.
@@ -139,7 +139,7 @@ pub(crate) fn audit_log(container: &Container) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kube::container::VolumeMount;
+    use crate::kube_formats::container::VolumeMount;
 
     fn container(flags: &str) -> Container {
         let path_type = Some("DirectoryOrCreate".to_owned());

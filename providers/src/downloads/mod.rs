@@ -25,16 +25,16 @@ use quorate_engine::provider::{DataSource, Refusal};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply};
 
+use self::checksums::Checksums;
+use self::product::{Artifact, Release};
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
-use checksums::Checksums;
-use product::{Artifact, Release};
 
-pub use checksums::LOCK_FILE;
-pub use configured::ConfiguredVersion;
-pub use locked::LockedReleaseData;
-pub use product::Product;
-pub use store::{DownloadEvent, Permit, ReleaseStore};
+pub use self::checksums::LOCK_FILE;
+pub use self::configured::ConfiguredVersion;
+pub use self::locked::LockedReleaseData;
+pub use self::product::Product;
+pub use self::store::{DownloadEvent, Permit, ReleaseStore};
 
 /// The version of etcd that `quorate init` pins.
 pub const DEFAULT_VERSION: &str = "3.6.17";

@@ -17,11 +17,11 @@ use quorate_engine::digest::sha256_of;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Change, Plan, PlannedObject};
 
-use super::checksums::{self, BinarySums, Checksums, LOCK_FILE};
-use super::configured::ConfiguredVersion;
-use super::product::{Artifact, Product, Release};
-use super::{DEFAULT_VERSION, archive, download, errors, no_arch, no_mirror};
 use crate::attrs;
+use crate::downloads::checksums::{self, BinarySums, Checksums, LOCK_FILE};
+use crate::downloads::configured::ConfiguredVersion;
+use crate::downloads::product::{Artifact, Product, Release};
+use crate::downloads::{DEFAULT_VERSION, archive, download, errors, no_arch, no_mirror};
 
 /// The architectures whose binaries are pinned before any host has been asked for its own.
 const COMMON_ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];

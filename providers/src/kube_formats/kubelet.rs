@@ -9,8 +9,8 @@ use std::net::Ipv4Addr;
 
 use serde_json::json;
 
-use super::version::{KubernetesVersion, Since};
-use super::yaml::{self, without_nulls};
+use crate::kube_formats::version::{KubernetesVersion, Since};
+use crate::kube_formats::yaml::{self, without_nulls};
 use crate::rules::is_unit_word;
 
 /// The drop-in path. Files under `/etc` take precedence over those from packages.

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::container::Container;
+use crate::kube_formats::container::Container;
 
 /// The flag of the API server that names the file.
 pub(crate) const FLAG: &str = "encryption-provider-config";

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::{DEFAULT_KUBERNETES_VERSION, DEFAULT_VERSION};
+use crate::downloads::{DEFAULT_KUBERNETES_VERSION, DEFAULT_VERSION};
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
-use crate::kube::version::KubernetesVersion;
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::binaries::Binary;
 
 /// A project whose releases Quorate installs.

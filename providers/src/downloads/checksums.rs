@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::product::{Artifact, Release};
+use crate::downloads::product::{Artifact, Release};
 
 /// The file that pins the checksums of a configuration's releases. It belongs in Git.
 pub const LOCK_FILE: &str = "quorate.lock";

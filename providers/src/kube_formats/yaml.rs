@@ -12,7 +12,7 @@ use std::iter::{once, repeat};
 
 use serde_json::Value;
 
-use super::version::number;
+use crate::kube_formats::version::number;
 
 /// Renders one document.
 pub fn document(value: &Value) -> String {

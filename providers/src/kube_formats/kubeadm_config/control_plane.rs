@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use zeroize::Zeroizing;
 
-use super::{KubeadmConfigError, kubernetes_version, two_documents};
-use crate::kube::encryption::FLAG;
-use crate::kube::fields;
-use crate::kube::taint::Taint;
-use crate::kube::version::KubernetesVersion;
-use crate::kube::yaml::{self, without_nulls};
+use crate::kube_formats::encryption::FLAG;
+use crate::kube_formats::fields;
+use crate::kube_formats::kubeadm_config::{KubeadmConfigError, kubernetes_version, two_documents};
+use crate::kube_formats::taint::Taint;
+use crate::kube_formats::version::KubernetesVersion;
+use crate::kube_formats::yaml::{self, without_nulls};
 
 /// The bootstrap token's TTL: long enough for one join.
 const TOKEN_TTL: &str = "15m0s";
@@ -79,7 +79,7 @@ impl Settings {
     ) -> Result<Settings, KubeadmConfigError> {
         for (field, value) in [
             ("apiVersion", version.kubeadm_api()),
-            ("certificatesDir", crate::kube::release::CERTIFICATES_DIR),
+            ("certificatesDir", crate::kube_formats::release::CERTIFICATES_DIR),
             ("controlPlaneEndpoint", endpoint),
             ("etcd", ""),
             ("kind", "ClusterConfiguration"),
