@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use quorate_engine::world::Reply;
 use quorate_providers::kube_formats::encryption;
 use quorate_providers::kube_formats::pod::{LOOPBACK_CLIENT_URLS, flag_in};
-use quorate_providers::kubeadm::spec::encryption_config::layout::Layout;
+use quorate_providers::kubeadm::spec::encryption_config::layout::KeyLayout;
 use quorate_providers::tls::bundle;
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
@@ -38,7 +38,7 @@ pub(super) struct ApiServer {
     trusted_cas: String,
     cert: String,
     /// The encryption keys that it has loaded.
-    pub keys: Layout,
+    pub keys: KeyLayout,
     /// True if it exits at each start.
     pub is_broken: bool,
     /// When the `admin.conf` expires that its host had when it started. It stands for all of

@@ -39,7 +39,7 @@ use quorate_providers::etcd_api::{
 use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
-use quorate_providers::kubeadm::spec::encryption_config::layout::Key;
+use quorate_providers::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::fake::{Fakes, ServiceSimulator, World};
@@ -103,7 +103,7 @@ struct Inner {
     /// kubeadm's ConfigMaps, once `kubeadm init` has run.
     config_maps: Option<ConfigMaps>,
     /// The keys with which Secrets are stored.
-    secrets: Vec<Key>,
+    secrets: Vec<EncryptionKey>,
     kubernetes: Kubernetes,
     workload: Workload,
     node_watch: NodeWatch,

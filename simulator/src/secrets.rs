@@ -2,7 +2,7 @@
 
 use quorate_engine::world::{EffectRequirement, Query, Reply, Requirement};
 use quorate_providers::kube_formats::encryption::{Encryption, mount_in};
-use quorate_providers::kubeadm::spec::encryption_config::layout::{Key, Layout};
+use quorate_providers::kubeadm::spec::encryption_config::layout::{EncryptionKey, KeyLayout};
 use quorate_transport::fake::World;
 use serde_json::json;
 
@@ -11,20 +11,22 @@ use super::{API_SERVER, Inner, Simulation};
 const SECRETS: &str = "secrets";
 
 /// Returns the keys with which the API server of a host would start.
-pub(super) fn keys_on_disk(world: &World) -> Layout {
-    let Some(mount) = world.text(API_SERVER).and_then(mount_in) else { return Layout::default() };
+pub(super) fn keys_on_disk(world: &World) -> KeyLayout {
+    let Some(mount) = world.text(API_SERVER).and_then(mount_in) else {
+        return KeyLayout::default();
+    };
     let text = world.text(&mount.path).unwrap_or_default();
-    Layout::of(&Encryption::parse(mount.path, text).config)
+    KeyLayout::of(&Encryption::parse(mount.path, text).config)
 }
 
 impl Simulation {
     /// Returns the keys of the Secrets in etcd.
-    pub fn secrets(&self) -> Vec<Key> {
+    pub fn secrets(&self) -> Vec<EncryptionKey> {
         self.inner().secrets.clone()
     }
 
     /// Replaces them, as a restore does.
-    pub fn set_secrets(&self, keys: Vec<Key>) {
+    pub fn set_secrets(&self, keys: Vec<EncryptionKey>) {
         self.inner().secrets = keys;
     }
 
@@ -44,7 +46,7 @@ impl Simulation {
 }
 
 impl Inner {
-    pub(super) fn reads_secrets(&self, layout: &Layout) -> bool {
+    pub(super) fn reads_secrets(&self, layout: &KeyLayout) -> bool {
         self.secrets.iter().all(|key| layout.reads(SECRETS, key))
     }
 

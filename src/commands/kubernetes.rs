@@ -51,12 +51,13 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
         if path.symlink_metadata().is_ok() {
             return Err(not_written(path, &std::io::ErrorKind::AlreadyExists.into()).into());
         }
-        let recovery::Kubeconfig { text, not_after, .. } = with_hosts(None, async |hosts, _| {
-            let kubeconfig = recovery::kubeconfig(hosts, object, now()).await?;
-            audit::log_on_host(hosts, &kubeconfig.host, &context.environment.who(), OPERATION)
-                .await;
-            Ok(kubeconfig)
-        })?;
+        let recovery::AdminKubeconfig { text, not_after, .. } =
+            with_hosts(None, async |hosts, _| {
+                let kubeconfig = recovery::kubeconfig(hosts, object, now()).await?;
+                audit::log_on_host(hosts, &kubeconfig.host, &context.environment.who(), OPERATION)
+                    .await;
+                Ok(kubeconfig)
+            })?;
         audit::record_read_or_warn(context, OPERATION);
         validity = format!(", which expires in {}", age(not_after - now()));
         let parent = std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")));

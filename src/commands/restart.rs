@@ -11,7 +11,7 @@ use quorate_engine::plan::Safeguards;
 use quorate_engine::provider::host_checks::Checks as _;
 use quorate_engine::scope::Target;
 use quorate_operations::health::report::PlanChecks;
-use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request, Turn};
+use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request, RestartTurn};
 use quorate_providers::etcd::find_cluster;
 use quorate_providers::kubeadm::rollout::turns::blocked_warning;
 
@@ -146,7 +146,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
 }
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {
-    let names = |is_listed: fn(&&Turn) -> bool| {
+    let names = |is_listed: fn(&&RestartTurn) -> bool| {
         let turns = plan.turns.iter().filter(is_listed);
         Some(some_of(turns.map(|turn| &turn.name))).filter(|names| !names.is_empty())
     };

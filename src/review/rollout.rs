@@ -11,7 +11,7 @@ use crate::wording::text::{clean, count};
 
 /// One member change, with the number of failures that the cluster tolerates.
 #[derive(Serialize)]
-pub struct Turn {
+pub struct TurnRow {
     member: String,
     description: String,
     voters: usize,
@@ -20,7 +20,7 @@ pub struct Turn {
 }
 
 /// Returns the changes in order.
-pub fn turns(rollout: &Rollout) -> Vec<Turn> {
+pub fn turns(rollout: &Rollout) -> Vec<TurnRow> {
     let mut turns = Vec::new();
     let mut before = &rollout.before;
     for stage in &rollout.stages {
@@ -31,7 +31,7 @@ pub fn turns(rollout: &Rollout) -> Vec<Turn> {
         if change.kind == MemberChangeKind::Restart && is_voter_up {
             tolerance_during = tolerance_during.saturating_sub(1);
         }
-        turns.push(Turn {
+        turns.push(TurnRow {
             member: change.member.to_string(),
             description: describe_change(rollout, stage),
             voters: after.voters(),
@@ -110,7 +110,7 @@ pub fn tolerates(failures: usize) -> String {
 }
 
 /// Explains why these changes cause no downtime.
-pub fn no_downtime(turns: &[Turn]) -> &'static str {
+pub fn no_downtime(turns: &[TurnRow]) -> &'static str {
     match turns {
         [] => "None for etcd",
         _ => "None for etcd: one member at a time, and a failure stops the rollout",
@@ -151,8 +151,8 @@ pub fn downtime(rollout: &Rollout) -> Option<String> {
 }
 
 /// Returns the same as [`rows`], for a view that aligns the columns itself.
-pub fn table(turns: &[Turn]) -> OrderTable {
-    let row = |(turn, number): (&Turn, usize)| {
+pub fn table(turns: &[TurnRow]) -> OrderTable {
+    let row = |(turn, number): (&TurnRow, usize)| {
         vec![
             format!("{number}. {}", turn.description),
             turn.voters.to_string(),
@@ -167,10 +167,10 @@ pub fn table(turns: &[Turn]) -> OrderTable {
 }
 
 /// Returns a table of the changes, each with the fault tolerance after and during it.
-pub fn rows(turns: &[Turn]) -> Vec<String> {
+pub fn rows(turns: &[TurnRow]) -> Vec<String> {
     let width = turns.iter().map(|turn| turn.description.chars().count()).max().unwrap_or(0);
-    let row = |(turn, number): (&Turn, usize)| {
-        let Turn { description, tolerance_during: during, tolerance_after: after, .. } = turn;
+    let row = |(turn, number): (&TurnRow, usize)| {
+        let TurnRow { description, tolerance_during: during, tolerance_after: after, .. } = turn;
         let during = if during < after { format!(" ({during} meanwhile)") } else { String::new() };
         let voters = count(turn.voters, "voter");
         format!("{number}. {description:width$}   {voters}, {}{during}", tolerates(*after))

@@ -20,7 +20,7 @@ use super::changes::{Change, ChangeKind, changes, settings_outside_clusters};
 use super::control_plane::{self, KubernetesSummary};
 use super::node_changes::is_kubeadm;
 use super::offline::Offline;
-use super::rollout::{self, Turn};
+use super::rollout::{self, TurnRow};
 use super::schemas::is_member;
 use super::settings::Comparison;
 use super::unreached::excluded;
@@ -77,7 +77,7 @@ struct ClusterSummary {
     #[serde(serialize_with = "plain_lines")]
     in_progress: Vec<Help>,
     changes: Vec<Change>,
-    order: Vec<Turn>,
+    order: Vec<TurnRow>,
     downtime: Option<String>,
     earlier_data: Vec<EarlierData>,
 }

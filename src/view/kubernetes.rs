@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use quorate_providers::kubeadm::observe::health::{NodeState, Part, Readiness};
+use quorate_providers::kubeadm::observe::health::{NodePart, NodeState, PartReadiness};
 use quorate_providers::kubeadm::spec::certificates::{NodeCertificate, Renewal};
-use quorate_providers::kubeadm::status::{Kubernetes, Node};
+use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
 use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
@@ -20,7 +20,7 @@ const NOT_READY: &str = "not ready";
 /// Writes a table of the nodes, with the certificate that expires first. In a large cluster, the
 /// control plane and the nodes that are not ready have precedence.
 pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::Result<()> {
-    let row = |node: &Node| {
+    let row = |node: &ReportedNode| {
         let first = node.certificates().iter().min_by_key(|certificate| certificate.not_after);
         let expiry =
             first.map(|first| format!("{} ({})", time_left(first.not_after, now), first.file.name));
@@ -33,7 +33,7 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
             expiry.unwrap_or_else(|| "unknown".to_owned()),
         ]
     };
-    let mut nodes: Vec<&Node> = cluster.nodes.iter().collect();
+    let mut nodes: Vec<&ReportedNode> = cluster.nodes.iter().collect();
     nodes.sort_by_cached_key(|node| {
         let status = status(cluster, node);
         (!node.is_control_plane, status != NOT_READY, status == READY)
@@ -68,8 +68,8 @@ fn write_mixed_kubelets(page: &mut Page<'_>, cluster: &Kubernetes) -> io::Result
 }
 
 /// Describes whether a node can run pods, or what a run has left unfinished on it.
-fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
-    if node.failure(Part::Kubelet).is_some() || node.failure(Part::Node).is_some() {
+fn status(cluster: &Kubernetes, node: &ReportedNode) -> &'static str {
+    if node.failure(NodePart::Kubelet).is_some() || node.failure(NodePart::Node).is_some() {
         return NOT_READY;
     }
     if let Some(unfinished) = node.state().unfinished_change() {
@@ -78,7 +78,7 @@ fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
     match cluster.object_of(node) {
         None => "unknown",
         Some(object) if object.lacks_network => "no CNI",
-        Some(object) if object.readiness != Readiness::Ready => NOT_READY,
+        Some(object) if object.readiness != PartReadiness::Ready => NOT_READY,
         // The Node object of a machine that has died stays ready for most of a minute.
         Some(_) if node.state() == NodeState::Lost => "unknown",
         Some(object) if object.is_cordoned => "cordoned",
@@ -87,17 +87,17 @@ fn status(cluster: &Kubernetes, node: &Node) -> &'static str {
 }
 
 /// Returns the version of a node's API server, or else that of its kubelet.
-fn version<'c>(cluster: &'c Kubernetes, node: &'c Node) -> Option<&'c str> {
+fn version<'c>(cluster: &'c Kubernetes, node: &'c ReportedNode) -> Option<&'c str> {
     node.version().or_else(|| kubelet_version(cluster, node))
 }
 
 /// The API keeps the version of a node that is off.
-fn kubelet_version<'c>(cluster: &'c Kubernetes, node: &Node) -> Option<&'c str> {
+fn kubelet_version<'c>(cluster: &'c Kubernetes, node: &ReportedNode) -> Option<&'c str> {
     cluster.object_of(node)?.version.as_deref()
 }
 
 /// `1.34.3`, or during an upgrade `1.34.3 (kubelet 1.33.4)`.
-fn versions(cluster: &Kubernetes, node: &Node) -> String {
+fn versions(cluster: &Kubernetes, node: &ReportedNode) -> String {
     match (node.version(), kubelet_version(cluster, node)) {
         (Some(api_server), Some(kubelet)) if api_server != kubelet => {
             format!("{api_server} (kubelet {kubelet})")
@@ -148,12 +148,12 @@ fn write_table<const N: usize>(
 }
 
 /// Returns `None` for a worker.
-fn api_server(node: &Node) -> Option<&'static str> {
+fn api_server(node: &ReportedNode) -> Option<&'static str> {
     match node.api_server() {
         _ if !node.is_control_plane => None,
-        Some(Readiness::Ready) => Some("ready"),
-        Some(Readiness::NotReady(_)) => Some("not ready"),
-        Some(Readiness::Unknown(_)) | None => Some("unknown"),
+        Some(PartReadiness::Ready) => Some("ready"),
+        Some(PartReadiness::NotReady(_)) => Some("not ready"),
+        Some(PartReadiness::Unknown(_)) | None => Some("unknown"),
     }
 }
 
@@ -172,7 +172,7 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
         let days_left = days_left(certificate.not_after, now);
         json!({ "path": certificate.file.path, "days_left": days_left })
     };
-    let node = |node: &Node| {
+    let node = |node: &ReportedNode| {
         json!({
             "name": node.name,
             "is_control_plane": node.is_control_plane,
@@ -213,7 +213,12 @@ mod tests {
             health: Default::default(),
         });
         let host = Host { name: "cp0".into(), connection: "{}".into() };
-        cluster.nodes.push(Node { name: "cp0".to_owned(), host, is_control_plane: true, report });
+        cluster.nodes.push(ReportedNode {
+            name: "cp0".to_owned(),
+            host,
+            is_control_plane: true,
+            report,
+        });
         let mut out = Vec::new();
         write_nodes(&mut Page::new(&mut out, ViewOptions::new(false, 100)), &cluster, 0).unwrap();
         let table = String::from_utf8(out).unwrap();
@@ -234,7 +239,7 @@ mod tests {
             })));
             let host = Host { name: name.as_str().into(), connection: "{}".into() };
             let report = Err(String::new());
-            cluster.nodes.push(Node { name, host, is_control_plane: number < 3, report });
+            cluster.nodes.push(ReportedNode { name, host, is_control_plane: number < 3, report });
         }
         cluster.objects = Some(Ok(objects));
         let mut out = Vec::new();

@@ -48,7 +48,8 @@ impl KnownFiles {
         ConditionalQueries { queries, contents }
     }
 
-    /// Adds the contents that the host has left out of its answers, and keeps those that it has sent.
+    /// Adds the contents that the host has left out of its answers, and keeps those that it has
+    /// sent.
     pub(crate) fn complete(&self, sent: ConditionalQueries, answers: &mut Answers) {
         let mut files = self.files();
         let asked = sent.queries.into_iter().zip(sent.contents);

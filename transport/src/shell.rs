@@ -17,7 +17,8 @@ pub trait Shell: Send + Sync {
     /// Runs one script. Fails only if the script definitely did not start.
     async fn run(&self, request: Request) -> Result<Answer, WorldError>;
 
-    /// Like [`Shell::run`], for a script that has no input and changes nothing, and so may be repeated.
+    /// Like [`Shell::run`], for a script that has no input and changes nothing, and so may be
+    /// repeated.
     async fn read(&self, request: Request) -> Result<Answer, WorldError> {
         self.run(request).await
     }

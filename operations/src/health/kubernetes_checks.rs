@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
-use quorate_providers::kubeadm::observe::health::{Part, Readiness};
+use quorate_providers::kubeadm::observe::health::{NodePart, PartReadiness};
 use quorate_providers::kubeadm::spec::certificates::{NodeCertificate, Renewal};
-use quorate_providers::kubeadm::status::{Kubernetes, Node};
+use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
 use time::Duration;
 
 use super::diagnosis::{DAY, age};
@@ -77,7 +77,7 @@ fn of_certificates(
 }
 
 /// `cp0: admin.conf, apiserver (in 2 days).`
-fn describe(node: &Node, certificates: &[&NodeCertificate], now: i64) -> String {
+fn describe(node: &ReportedNode, certificates: &[&NodeCertificate], now: i64) -> String {
     let names: Vec<&str> = certificates.iter().map(|certificate| certificate.file.name).collect();
     let first = certificates.iter().map(|certificate| certificate.not_after).min().unwrap_or(now);
     let when = match first - now {
@@ -88,13 +88,13 @@ fn describe(node: &Node, certificates: &[&NodeCertificate], now: i64) -> String 
 }
 
 /// Returns true if a cluster has other control plane nodes, and none of them could be read.
-fn are_other_api_servers_off(cluster: &Kubernetes, node: &Node) -> bool {
-    let is_other = |other: &&Node| other.is_control_plane && other.name != node.name;
-    let others: Vec<&Node> = cluster.nodes.iter().filter(is_other).collect();
+fn are_other_api_servers_off(cluster: &Kubernetes, node: &ReportedNode) -> bool {
+    let is_other = |other: &&ReportedNode| other.is_control_plane && other.name != node.name;
+    let others: Vec<&ReportedNode> = cluster.nodes.iter().filter(is_other).collect();
     !others.is_empty() && others.iter().all(|other| other.report.is_err())
 }
 
-fn remediation(cluster: &Kubernetes, node: &Node, certificate: &NodeCertificate) -> Help {
+fn remediation(cluster: &Kubernetes, node: &ReportedNode, certificate: &NodeCertificate) -> Help {
     match certificate.file.renewal {
         // The last API server that responds is not restarted.
         Renewal::Kubeadm if cluster.is_managed && are_other_api_servers_off(cluster, node) => {
@@ -176,12 +176,12 @@ pub(super) fn not_checked(view: &View<'_>) -> Vec<Problem> {
     causes.into_iter().map(problem).collect()
 }
 
-fn cause_of_gap(node: &Node) -> Option<String> {
+fn cause_of_gap(node: &ReportedNode) -> Option<String> {
     let report = match &node.report {
         Ok(report) => report,
         Err(cause) => return Some(cause.clone()),
     };
-    if let Some(Readiness::Unknown(why)) = &report.api_server {
+    if let Some(PartReadiness::Unknown(why)) = &report.api_server {
         return Some(format!("The query to its API server failed: {why}."));
     }
     let has_certificate = report.certificates.iter().any(|found| found.file.name == "apiserver");
@@ -191,13 +191,13 @@ fn cause_of_gap(node: &Node) -> Option<String> {
     for (part, verdict) in &report.health.parts {
         match (&verdict.readiness, part) {
             // These come from the list of nodes, whose failure is reported once.
-            (_, Part::Node | Part::Resources) => {}
+            (_, NodePart::Node | NodePart::Resources) => {}
             // It explains why the later parts are unknown.
-            (Readiness::NotReady(_), _) => return None,
-            (Readiness::Unknown(why), _) => {
+            (PartReadiness::NotReady(_), _) => return None,
+            (PartReadiness::Unknown(why), _) => {
                 return Some(format!("The check `{}` got no answer: {why}.", part.name()));
             }
-            (Readiness::Ready, _) => {}
+            (PartReadiness::Ready, _) => {}
         }
     }
     None

@@ -5,8 +5,8 @@
 
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
-use quorate_providers::kubeadm::observe::health::{Part, Readiness, Verdict};
-use quorate_providers::kubeadm::status::{Kubernetes, Node};
+use quorate_providers::kubeadm::observe::health::{NodePart, PartReadiness, PartVerdict};
+use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
 
 use super::problem::Problem;
 use super::view::View;
@@ -18,7 +18,7 @@ const LOGS: &str = "/var/log/pods and `journalctl -u kubelet` on the node have t
 /// A part that does not work, on a node or on a Node object that Quorate does not manage.
 struct Fault {
     subject: String,
-    verdict: Verdict,
+    verdict: PartVerdict,
 }
 
 pub(super) fn down(view: &View<'_>) -> Vec<Problem> {
@@ -31,14 +31,14 @@ pub(super) fn down(view: &View<'_>) -> Vec<Problem> {
 
 pub(super) fn endpoint_unreachable(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
-        let mut api_servers = cluster.nodes.iter().filter_map(Node::api_server).peekable();
+        let mut api_servers = cluster.nodes.iter().filter_map(ReportedNode::api_server).peekable();
         // The endpoint has nothing to pass a request to.
         if api_servers.peek().is_some() && api_servers.all(|found| found.failure().is_some()) {
             return None;
         }
-        let first = cluster.nodes.iter().find(|node| node.failure(Part::Endpoint).is_some())?;
+        let first = cluster.nodes.iter().find(|node| node.failure(NodePart::Endpoint).is_some())?;
         let url = first.health()?.endpoint.as_ref()?;
-        let faults = faults_of(cluster, Part::Endpoint);
+        let faults = faults_of(cluster, NodePart::Endpoint);
         let detail = describe(&faults, |names| format!("{url} does not answer from {names}"))?;
         let help = "Check the load balancer or virtual IP, its DNS name, and the firewalls on the \
                     way. It must pass TCP through to the API servers that are ready.";
@@ -48,11 +48,11 @@ pub(super) fn endpoint_unreachable(view: &View<'_>) -> Vec<Problem> {
 
 pub(super) fn api_server_not_ready(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
-        let fault = |node: &Node| {
-            let verdict = match (node.failure(Part::ApiServer), node.api_server()?) {
+        let fault = |node: &ReportedNode| {
+            let verdict = match (node.failure(NodePart::ApiServer), node.api_server()?) {
                 (Some(verdict), _) => verdict.clone(),
                 // A host that is not a node has no parts.
-                (None, unready @ Readiness::NotReady(_)) => unready.clone().into(),
+                (None, unready @ PartReadiness::NotReady(_)) => unready.clone().into(),
                 (None, _) => return None,
             };
             Some(Fault { subject: node.name.clone(), verdict })
@@ -67,9 +67,10 @@ pub(super) fn component_not_ready(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
         let mut faults = Vec::new();
         // Both need the API server of their node.
-        let is_served = |node: &&Node| node.api_server().and_then(Readiness::failure).is_none();
+        let is_served =
+            |node: &&ReportedNode| node.api_server().and_then(PartReadiness::failure).is_none();
         for node in cluster.nodes.iter().filter(is_served) {
-            for part in [Part::ControllerManager, Part::Scheduler] {
+            for part in [NodePart::ControllerManager, NodePart::Scheduler] {
                 if let Some(verdict) = node.failure(part).cloned() {
                     let subject = format!("{} on {}", part.name(), node.name);
                     faults.push(Fault { subject, verdict });
@@ -98,7 +99,7 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
         let mut faults: Vec<Fault> = cluster.nodes.iter().filter_map(fault_of_node).collect();
         let lacks_cni = cluster.lacks_cni();
         for object in cluster.objects() {
-            if object.readiness == Readiness::Ready || (object.lacks_network && lacks_cni) {
+            if object.readiness == PartReadiness::Ready || (object.lacks_network && lacks_cni) {
                 continue;
             }
             if faults.iter().all(|fault| fault.subject != object.name) {
@@ -111,7 +112,7 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                        kubelet`, `journalctl -u kubelet`.";
         let is_observed =
             |fault: &Fault| cluster.nodes.iter().any(|node| node.object_name() == fault.subject);
-        let kubelets_run = faults_of(cluster, Part::Kubelet).is_empty();
+        let kubelets_run = faults_of(cluster, NodePart::Kubelet).is_empty();
         let can_register = cluster.is_managed && kubelets_run;
         let help: Help = if can_register && !cluster.unregistered().is_empty() {
             let apply = Quorate::Apply.scope(Scope::AsWritten);
@@ -130,16 +131,16 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
 }
 
 /// The Node object stays ready for most of a minute after its kubelet has stopped.
-fn fault_of_node(node: &Node) -> Option<Fault> {
-    let condition = node.failure(Part::Node);
-    let verdict = match node.failure(Part::Kubelet) {
+fn fault_of_node(node: &ReportedNode) -> Option<Fault> {
+    let condition = node.failure(NodePart::Node);
+    let verdict = match node.failure(NodePart::Kubelet) {
         None => condition?.clone(),
         Some(kubelet) => {
             let mut why = format!("its kubelet is down ({})", kubelet.readiness.failure()?);
             if let Some(condition) = condition.and_then(|verdict| verdict.readiness.failure()) {
                 why += &format!(", and {condition}");
             }
-            Verdict { readiness: Readiness::NotReady(why), ..kubelet.clone() }
+            PartVerdict { readiness: PartReadiness::NotReady(why), ..kubelet.clone() }
         }
     };
     Some(Fault { subject: node.object_name().to_owned(), verdict })
@@ -148,7 +149,8 @@ fn fault_of_node(node: &Node) -> Option<Fault> {
 pub(super) fn node_under_pressure(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
         let mut faults = Vec::new();
-        for object in cluster.objects().iter().filter(|object| object.resources != Readiness::Ready)
+        for object in
+            cluster.objects().iter().filter(|object| object.resources != PartReadiness::Ready)
         {
             let verdict = object.resources.clone().into();
             faults.push(Fault { subject: object.name.clone(), verdict });
@@ -193,7 +195,7 @@ fn each_cluster(view: &View<'_>, check: impl Fn(&Kubernetes) -> Option<Problem>)
     let problem = |cluster: &Kubernetes| {
         let mut problem = check(cluster)?;
         // Without a witness, a plan leaves it out: kubeadm has yet to run on these hosts.
-        if cluster.nodes.iter().any(Node::is_set_up) {
+        if cluster.nodes.iter().any(ReportedNode::is_set_up) {
             problem.witness.clone_from(&cluster.addr);
         }
         if view.kubernetes.len() > 1 {
@@ -204,8 +206,8 @@ fn each_cluster(view: &View<'_>, check: impl Fn(&Kubernetes) -> Option<Problem>)
     view.kubernetes.iter().filter_map(problem).collect()
 }
 
-fn faults_of(cluster: &Kubernetes, part: Part) -> Vec<Fault> {
-    let fault = |node: &Node| {
+fn faults_of(cluster: &Kubernetes, part: NodePart) -> Vec<Fault> {
+    let fault = |node: &ReportedNode| {
         Some(Fault { subject: node.name.clone(), verdict: node.failure(part)?.clone() })
     };
     cluster.nodes.iter().filter_map(fault).collect()
@@ -214,7 +216,7 @@ fn faults_of(cluster: &Kubernetes, part: Part) -> Vec<Fault> {
 /// Returns a line for each distinct fault, with its evidence below, or `None` if there is none.
 /// `headline` begins that line from the names of its subjects.
 fn describe(faults: &[Fault], headline: impl Fn(&str) -> String) -> Option<String> {
-    let mut groups: Vec<(&Verdict, Vec<&str>)> = Vec::new();
+    let mut groups: Vec<(&PartVerdict, Vec<&str>)> = Vec::new();
     for Fault { subject, verdict } in faults {
         match groups.iter_mut().find(|(known, _)| *known == verdict) {
             Some((_, subjects)) => subjects.push(subject.as_str()),

@@ -5,8 +5,8 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Look, join_all};
 use quorate_providers::kubeadm::observe::in_effect::{self, Outdated};
-use quorate_providers::kubeadm::observe::startup::{self, Stop};
-use quorate_providers::kubeadm::status::{Kubernetes, Node};
+use quorate_providers::kubeadm::observe::startup::{self, NodeStop};
+use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
 
 use super::problem::Problem;
 use super::view::View;
@@ -17,7 +17,7 @@ const MAX_NODES: usize = 3;
 /// A node, and what its programs lack.
 pub(super) struct OutdatedNode<'a> {
     cluster: &'a Kubernetes,
-    node: &'a Node,
+    node: &'a ReportedNode,
     outdated: Vec<Outdated>,
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn find_outdated<'a>(
 async fn query_outdated<'a>(
     look: &dyn Look,
     cluster: &'a Kubernetes,
-    node: &'a Node,
+    node: &'a ReportedNode,
 ) -> Option<OutdatedNode<'a>> {
     let replies = look.ask(&node.host, vec![in_effect::ask(&node.host).query]).await.ok()?;
     let outdated = Outdated::all_in(replies.first());
@@ -49,7 +49,7 @@ async fn query_outdated<'a>(
 pub(super) async fn find_unstartable(look: &dyn Look, clusters: &[Kubernetes]) -> Vec<Diagnostic> {
     let mut queries = Vec::new();
     for node in clusters.iter().flat_map(|cluster| &cluster.nodes).filter(|node| node.is_set_up()) {
-        queries.push(startup::check(look, &node.host, Stop::machine()));
+        queries.push(startup::check(look, &node.host, NodeStop::machine()));
     }
     join_all(queries).await.into_iter().flatten().flatten().collect()
 }

@@ -2,8 +2,8 @@
 //!
 //! `kubeadm certs renew` and `kubeadm upgrade` fail if `etcd/ca.key` does not match the first
 //! certificate in `etcd/ca.crt`. Without the key, they leave etcd's certificates alone. Quorate
-//! replaces the key only in the cases of `kubeadm/ca_key.rs`, and never deletes what may be its
-//! only copy.
+//! replaces the key only in the cases of `external_etcd/ca_key.rs`, and never deletes what may be
+//! its only copy.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;

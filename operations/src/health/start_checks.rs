@@ -127,7 +127,7 @@ async fn ask_gate(
     let steps = others.flat_map(|object| object.steps);
     let on_host = steps.filter(|step| step.host.as_ref() == Some(&gate.host));
     let ops: Vec<&Op> = on_host.map(|step| &step.op).collect();
-    let unstartable = kubernetes::Unstartable::of(replies.first()).except_repaired_by(&ops);
+    let unstartable = kubernetes::UnstartableProgram::of(replies.first()).except_repaired_by(&ops);
     let mut found = unstartable.describe(&gate.host)?;
     // Kubernetes never blocks a repair or a renewal of etcd. The step still protects the component.
     if objects.iter().any(may_repair_etcd) {

@@ -7,8 +7,8 @@ use quorate_engine::provider::Refusal;
 use quorate_engine::value::Text;
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::etcd::ManagedCluster;
-use quorate_providers::kubeadm::rollout::survey::{Nodes, Survey};
-use quorate_providers::kubeadm::rollout::turns::Rollout;
+use quorate_providers::kubeadm::rollout::survey::{NodeSurvey, Nodes};
+use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
 use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_providers::kubeadm::status::api_servers::ApiServer;
@@ -161,15 +161,18 @@ impl Inventory {
     }
 
     /// Queries the clusters of which some nodes are among the `machines`.
-    pub async fn survey(self, look: &dyn Look, machines: &[Machine<'_>]) -> Vec<Rollout> {
+    pub async fn survey(self, look: &dyn Look, machines: &[Machine<'_>]) -> Vec<KubernetesRollout> {
         let mut rollouts = Vec::new();
         for cluster in self.own.into_iter().chain(self.others) {
             let nodes = machines.iter().filter_map(|machine| machine.node.as_ref());
             let own = nodes.filter(|node| cluster.nodes.contains(node));
             let selected: BTreeSet<String> = own.map(|node| node.name.clone()).collect();
             if !selected.is_empty() {
-                let survey = Survey::take(look, &cluster, &selected).await;
-                rollouts.push(Rollout { repaired: selected, ..Rollout::new(cluster, survey) });
+                let survey = NodeSurvey::take(look, &cluster, &selected).await;
+                rollouts.push(KubernetesRollout {
+                    repaired: selected,
+                    ..KubernetesRollout::new(cluster, survey)
+                });
             }
         }
         rollouts

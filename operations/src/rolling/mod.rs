@@ -29,7 +29,7 @@ use quorate_transport::error;
 use turn::Method;
 
 pub use plan::{Plan, plan};
-pub use turn::{BOOT_ID, BOOT_TARGET, Turn, WAITS};
+pub use turn::{BOOT_ID, BOOT_TARGET, RestartTurn, WAITS};
 
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]
@@ -107,7 +107,7 @@ impl Plan {
 
     async fn take_turn(
         &mut self,
-        turn: &Turn,
+        turn: &RestartTurn,
         runner: &mut StepRunner<'_>,
         mut report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
@@ -137,7 +137,7 @@ impl Plan {
 
     async fn last_checks(
         &self,
-        turn: &Turn,
+        turn: &RestartTurn,
         runner: &mut StepRunner<'_>,
         report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
@@ -150,7 +150,7 @@ impl Plan {
     /// Ends the incarnation of a machine or its member, and waits for the next one.
     async fn restart(
         &mut self,
-        turn: &Turn,
+        turn: &RestartTurn,
         method: &Method,
         runner: &mut StepRunner<'_>,
         report: impl FnMut(Progress<'_>),
@@ -169,7 +169,7 @@ impl Plan {
     }
 
     /// Adds the machine and the next step to the error of a turn.
-    fn stopped_at(&self, Turn { name, host, .. }: &Turn, halt: Halt) -> Halt {
+    fn stopped_at(&self, RestartTurn { name, host, .. }: &RestartTurn, halt: Halt) -> Halt {
         let error = match halt {
             Halt::World(error) if error.kind != Some(ErrorKind::InconsistentData) => error,
             other => return other,
@@ -190,7 +190,7 @@ impl Plan {
 }
 
 /// Adds to an error that the node of a turn was not uncordoned.
-fn still_cordoned(turn: &Turn, mut halt: Halt) -> Halt {
+fn still_cordoned(turn: &RestartTurn, mut halt: Halt) -> Halt {
     if turn.is_cordoned
         && let Halt::World(error) = &mut halt
     {
@@ -201,7 +201,7 @@ fn still_cordoned(turn: &Turn, mut halt: Halt) -> Halt {
 
 /// Sends the reboot command, and waits until the host no longer has the `previous` boot ID.
 async fn reboot(
-    turn: &Turn,
+    turn: &RestartTurn,
     [command, mut proof]: [Step; 2],
     previous: &Text,
     runner: &mut StepRunner<'_>,
@@ -227,6 +227,6 @@ async fn reboot(
     Err(Halt::World(WorldError { summary, ..error }))
 }
 
-fn exited(turn: &Turn) -> WorldError {
+fn exited(turn: &RestartTurn) -> WorldError {
     error::world("Member is down", format!("{} has exited.", turn.name), "")
 }

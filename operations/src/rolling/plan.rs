@@ -22,7 +22,7 @@ use quorate_providers::kubeadm::status::api_servers;
 
 use super::machines::{Inventory, Machine};
 use super::planner::{Planner, Stage};
-use super::turn::{Method, Turn};
+use super::turn::{Method, RestartTurn};
 use super::{Request, preflight, safety, startup};
 
 /// The turns of a rolling restart or reboot.
@@ -33,7 +33,7 @@ pub struct Plan {
     /// The test pods, which run on all hosts at once before the first turn.
     pub test_pods: Vec<Step>,
     /// The turns in order.
-    pub turns: Vec<Turn>,
+    pub turns: Vec<RestartTurn>,
     /// The final steps, which check that no other member has failed in the meantime.
     pub health_check: Vec<Step>,
     pub(super) request: Request,
@@ -165,7 +165,7 @@ fn sort(machines: &mut [Machine<'_>], planner: &Planner<'_>) -> Result<Rollout, 
 /// Returns the waits for all serving members but the last, which its turn has just verified.
 fn health_check<'a>(
     members: impl Iterator<Item = &'a Candidate<'a>>,
-    turns: &[Turn],
+    turns: &[RestartTurn],
 ) -> Result<Vec<Step>, Refusal> {
     let is_last = |name: &Text| turns.last().is_some_and(|turn| turn.name == *name);
     let others = members.filter(|member| !is_last(&member.known.name)).flat_map(Candidate::listed);

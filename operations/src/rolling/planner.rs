@@ -5,15 +5,15 @@ use quorate_engine::provider::machines::MachineAction;
 use quorate_engine::state::Checkpoint;
 use quorate_engine::world::{Host, Look, Step};
 use quorate_providers::etcd::wait;
-use quorate_providers::kubeadm::observe::startup::{self, Stop};
-use quorate_providers::kubeadm::rollout::turns::{NodeTurn, Rollout};
+use quorate_providers::kubeadm::observe::startup::{self, NodeStop};
+use quorate_providers::kubeadm::rollout::turns::{KubernetesRollout, NodeTurn};
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
-use quorate_providers::kubeadm::turn::order::{Attempt, Precedence};
+use quorate_providers::kubeadm::turn::order::{NodeAttempt, Precedence};
 use quorate_providers::kubeadm::turn::restart;
 
 use super::machines::Machine;
 use super::plan::{Candidate, rollout};
-use super::turn::{Method, Turn, before_command};
+use super::turn::{Method, RestartTurn, before_command};
 use super::{Request, preflight};
 
 /// How far an earlier run has got with a machine, in the order in which this run goes on.
@@ -48,7 +48,7 @@ pub(super) struct Planner<'a> {
     pub all: &'a [Candidate<'a>],
     /// The hosts of the API servers that use any of them.
     pub api_servers: Vec<&'a Host>,
-    pub kubernetes: &'a [Rollout],
+    pub kubernetes: &'a [KubernetesRollout],
     pub request: &'a Request,
     pub record: &'a Checkpoint,
     /// The Unix time.
@@ -56,7 +56,7 @@ pub(super) struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    fn node<'m>(&self, machine: &'m Machine<'_>) -> Option<(&Rollout, &'m NodeHost)> {
+    fn node<'m>(&self, machine: &'m Machine<'_>) -> Option<(&KubernetesRollout, &'m NodeHost)> {
         let node = machine.node.as_ref()?;
         Some((self.kubernetes.iter().find(|rollout| rollout.cluster.nodes.contains(node))?, node))
     }
@@ -64,15 +64,19 @@ impl Planner<'_> {
     /// Returns the place of a machine among those that are at the same [`Stage`].
     pub fn precedence(&self, machine: &Machine<'_>) -> Precedence {
         match self.node(machine) {
-            Some((rollout, node)) => rollout.precedence(node, Attempt::First),
+            Some((rollout, node)) => rollout.precedence(node, NodeAttempt::First),
             None => Precedence::Healthy,
         }
     }
 
-    pub async fn turn(&self, look: &dyn Look, machine: &Machine<'_>) -> Result<Turn, Refusal> {
+    pub async fn turn(
+        &self,
+        look: &dyn Look,
+        machine: &Machine<'_>,
+    ) -> Result<RestartTurn, Refusal> {
         let host = &machine.host;
         let stage = Stage::of(machine, self.record);
-        let mut turn = Turn::new(machine.name.clone(), host.clone());
+        let mut turn = RestartTurn::new(machine.name.clone(), host.clone());
         let node = self.node_turn(look, machine, stage, &mut turn).await?;
         let api_server = self.api_servers.iter().find(|other| other.name == host.name);
         // This wait is the longest, so it precedes the quorum checks.
@@ -126,13 +130,13 @@ impl Planner<'_> {
         look: &dyn Look,
         machine: &Machine<'_>,
         stage: Stage,
-        turn: &mut Turn,
+        turn: &mut RestartTurn,
     ) -> Result<Option<NodeTurn>, Refusal> {
         let Some((rollout, node)) = self.node(machine) else { return Ok(None) };
         let attempt = match stage {
             Stage::Finished => return Ok(None),
-            Stage::Restarted | Stage::Begun => Attempt::Resumed,
-            Stage::Untouched => Attempt::First,
+            Stage::Restarted | Stage::Begun => NodeAttempt::Resumed,
+            Stage::Untouched => NodeAttempt::First,
         };
         if self.request.reboot.is_some() {
             preflight::check_drainable(rollout, node)?;
@@ -160,7 +164,7 @@ impl Planner<'_> {
 
     /// Returns the steps between the drain and the stop. The drain and the command of `-before` can
     /// take long, and that command can stop processes itself, so the gates follow each of them.
-    fn last_steps(&self, turn: &Turn, gates: Vec<Step>) -> Vec<Step> {
+    fn last_steps(&self, turn: &RestartTurn, gates: Vec<Step>) -> Vec<Step> {
         let mut steps = if turn.drain.is_some() { gates.clone() } else { Vec::new() };
         if let Some(command) = self.request.before() {
             steps.push(before_command(&turn.host, command));
@@ -199,6 +203,6 @@ impl Planner<'_> {
 }
 
 /// Returns what a request stops on a node.
-pub(super) fn stop_of(request: &Request) -> Stop {
-    if request.reboot.is_some() { Stop::machine() } else { Stop::components() }
+pub(super) fn stop_of(request: &Request) -> NodeStop {
+    if request.reboot.is_some() { NodeStop::machine() } else { NodeStop::components() }
 }

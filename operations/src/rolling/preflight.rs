@@ -11,7 +11,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 use quorate_providers::etcd::ManagedCluster;
 use quorate_providers::etcd::topology::exchange::ask_one;
-use quorate_providers::kubeadm::rollout::turns::Rollout;
+use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
 
 use super::Request;
@@ -91,7 +91,7 @@ pub(super) fn check_nodes(
 }
 
 /// Refuses to skip a drain only because no API server can be asked. One may well be serving.
-pub(super) fn check_drainable(rollout: &Rollout, node: &NodeHost) -> Result<(), Refusal> {
+pub(super) fn check_drainable(rollout: &KubernetesRollout, node: &NodeHost) -> Result<(), Refusal> {
     let cluster = &rollout.cluster;
     if cluster.control_planes().any(|other| !cluster.unusable.contains(&other.name)) {
         return Ok(());

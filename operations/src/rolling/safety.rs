@@ -10,19 +10,19 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_providers::etcd::safety;
 
-use super::turn::Turn;
+use super::turn::RestartTurn;
 
 /// Returns the first invariant that the turns would violate at the Unix time `now`.
 pub(super) fn violation(
     (state, registry): (&State, &Registry),
     clusters: &[ObservedCluster],
-    turns: &[Turn],
+    turns: &[RestartTurn],
     now: i64,
 ) -> Option<Diagnostic> {
     let stored = state.objects.iter();
     let stored = stored.filter_map(|(addr, stored)| Some((addr, stored.value(addr, registry)?)));
     let stored: Vec<(_, Value)> = stored.collect();
-    let steps: Vec<_> = turns.iter().map(Turn::steps).collect();
+    let steps: Vec<_> = turns.iter().map(RestartTurn::steps).collect();
     let objects = stored.iter().map(|(addr, value)| {
         let mut object = ScheduledObject::unchanged(addr, value);
         for (index, turn) in turns.iter().enumerate() {

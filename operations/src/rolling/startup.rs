@@ -13,7 +13,7 @@ use quorate_transport::error;
 
 use super::Request;
 use super::planner::stop_of;
-use super::turn::Turn;
+use super::turn::RestartTurn;
 
 /// A member that a turn would stop, and that could not start again.
 struct Unstartable {
@@ -25,7 +25,7 @@ struct Unstartable {
 /// must run before the first of them.
 pub(super) async fn check(
     look: &dyn Look,
-    turns: &[Turn],
+    turns: &[RestartTurn],
     request: &Request,
 ) -> Result<Vec<Step>, Diagnostic> {
     let pending = turns.iter().filter(|turn| !turn.is_done());
@@ -40,7 +40,7 @@ pub(super) async fn check(
 
 async fn check_turn(
     look: &dyn Look,
-    turn: &Turn,
+    turn: &RestartTurn,
     request: &Request,
 ) -> Result<Vec<Step>, Diagnostic> {
     let found = find_unstartable(look, turn, request).await.map_err(|error| error.diagnostic())?;
@@ -69,7 +69,7 @@ async fn check_turn(
 /// upgraded the kubelet, and hours may have passed since the plan.
 pub(super) async fn check_again(
     look: &dyn Look,
-    turn: &Turn,
+    turn: &RestartTurn,
     request: &Request,
 ) -> Result<(), WorldError> {
     let Some(found) = find_unstartable(look, turn, request).await? else { return Ok(()) };
@@ -79,7 +79,7 @@ pub(super) async fn check_again(
 
 async fn find_unstartable(
     look: &dyn Look,
-    turn: &Turn,
+    turn: &RestartTurn,
     request: &Request,
 ) -> Result<Option<Unstartable>, WorldError> {
     for object in &turn.objects {

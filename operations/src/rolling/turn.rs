@@ -36,7 +36,7 @@ const PROCESS_TIMEOUT: Duration = Duration::from_secs(330);
 
 /// One machine's part of a rolling restart or reboot. Its steps run in the order of the fields.
 #[derive(Clone, Debug)]
-pub struct Turn {
+pub struct RestartTurn {
     /// The name of the machine's member, or else of its node.
     pub name: Text,
     /// The machine.
@@ -61,10 +61,10 @@ pub struct Turn {
     pub(super) release: Vec<Step>,
 }
 
-impl Turn {
+impl RestartTurn {
     /// Returns a turn without steps.
-    pub(super) fn new(name: Text, host: Host) -> Turn {
-        Turn {
+    pub(super) fn new(name: Text, host: Host) -> RestartTurn {
+        RestartTurn {
             name,
             host,
             disruption: None,

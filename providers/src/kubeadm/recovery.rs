@@ -18,14 +18,14 @@ use crate::kube_formats::version::KubernetesVersion;
 use crate::kube_formats::yaml;
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node;
-use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, ObservedNode, Verdict};
+use crate::kubeadm::observe::capture::{CaptureRequest, CaptureVerdict, NodeReply, ObservedNode};
 use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, known};
 use crate::kubeadm::resource::cluster::{
     self, Captured, ControlPlaneAttrs, is_managed, real_nodes,
 };
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::declared_file::secret;
-use crate::kubeadm::spec::encryption_config::layout::Key;
+use crate::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use crate::kubeadm::spec::keys::{Capture, encryption_destination};
 use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF};
 use crate::kubeadm::spec::version::release_of;
@@ -72,10 +72,10 @@ impl ObservedControlPlane {
         let mut nodes = self.nodes.clone();
         let mut captured = Captured::of(&self.object).summary();
         cluster::omit_declared_keys(&self.object, &mut nodes, &mut captured);
-        match Verdict::of(&nodes, captured.as_ref()) {
-            Verdict::Captured => None,
-            Verdict::Blocked(why) => Some(cluster::blocked(&why)),
-            Verdict::Pending(what, _) => {
+        match CaptureVerdict::of(&nodes, captured.as_ref()) {
+            CaptureVerdict::Captured => None,
+            CaptureVerdict::Blocked(why) => Some(cluster::blocked(&why)),
+            CaptureVerdict::Pending(what, _) => {
                 let detail = format!("A rebuilt control plane would lack the changes to: {what}.");
                 let warning = Diagnostic::warning("Kubernetes keys are not captured", detail);
                 Some(warning.help(help!(
@@ -136,7 +136,7 @@ impl ObservedControlPlane {
         else {
             return Ok(steps);
         };
-        let is_needed = |key: &Key| key.is_identity() || needs.contains(&key.name);
+        let is_needed = |key: &EncryptionKey| key.is_identity() || needs.contains(&key.name);
         for (name, listed) in real_nodes(configured) {
             let Some(observed) = self.nodes.get_mut(&name) else { continue };
             if observed.summary.encryption_file.as_ref() != Some(&path) {
@@ -287,7 +287,7 @@ pub fn export(
 }
 
 /// The administrator's kubeconfig of one node.
-pub struct Kubeconfig {
+pub struct AdminKubeconfig {
     /// The node.
     pub host: Host,
     /// The content of the file, including the private key.
@@ -305,7 +305,7 @@ pub async fn kubeconfig(
     look: &dyn Look,
     object: &Value,
     now: i64,
-) -> Result<Kubeconfig, Diagnostic> {
+) -> Result<AdminKubeconfig, Diagnostic> {
     let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
     let mut problems = Vec::new();
     let mut has_expired = false;
@@ -343,12 +343,12 @@ pub async fn kubeconfig(
     Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
 }
 
-fn kubeconfig_in(reply: &Reply, host: &Host) -> Option<Kubeconfig> {
+fn kubeconfig_in(reply: &Reply, host: &Host) -> Option<AdminKubeconfig> {
     let Reply::File(file) = reply else { return None };
     let config = only_credentials(file.content.as_deref()?)?;
     let encoded = config["users"][0]["user"]["client-certificate-data"].as_str()?;
     let not_after = bundle::expiry(str::from_utf8(&BASE64_STANDARD.decode(encoded).ok()?).ok()?)?;
-    Some(Kubeconfig { host: host.clone(), text: yaml::document(&config).into(), not_after })
+    Some(AdminKubeconfig { host: host.clone(), text: yaml::document(&config).into(), not_after })
 }
 
 /// Drops everything that could make kubectl run a command or read a local file.

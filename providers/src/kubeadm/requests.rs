@@ -15,7 +15,7 @@ use crate::kubeadm::observe::capture::CaptureRequest;
 use crate::kubeadm::observe::health::Purpose;
 use crate::kubeadm::observe::in_effect::Expected;
 use crate::kubeadm::observe::reading::ReadingRequest;
-use crate::kubeadm::observe::startup::Stop;
+use crate::kubeadm::observe::startup::NodeStop;
 use crate::kubeadm::turn::manifest_edit::ManifestEdit;
 
 /// A request to a Kubernetes node, or to the API server on it.
@@ -37,7 +37,7 @@ impl ApiServerCall {
             request.answer(caller).await
         } else if let Some(request) = self.of_kind::<UsageRequest>() {
             Box::pin(request.answer(caller)).await
-        } else if let Some(request) = self.of_kind::<Stop>() {
+        } else if let Some(request) = self.of_kind::<NodeStop>() {
             request.answer(caller).await
         } else if let Some(request) = self.of_kind::<Expected>() {
             request.answer(caller).await

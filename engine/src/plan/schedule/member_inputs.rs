@@ -17,7 +17,7 @@ use crate::state::State;
 
 /// The jobs that affect one member.
 #[derive(Default)]
-struct Turn {
+struct MemberJobs {
     /// The jobs of the member itself.
     member: Vec<usize>,
     /// The jobs that create or update its inputs.
@@ -41,19 +41,19 @@ impl Scheduler<'_> {
                 continue;
             }
             let members = self.in_rollout_order(cluster, state).into_iter();
-            let mut turns: Vec<Turn> =
+            let mut turns: Vec<MemberJobs> =
                 members.filter_map(|addr| turns_by_member.remove(addr)).collect();
             // A member that stays down goes last, so that it gets no input that no other member
             // has verified.
-            let stays_down = |turn: &Turn| turn.is_down && turn.member.is_empty();
+            let stays_down = |turn: &MemberJobs| turn.is_down && turn.member.is_empty();
             turns.sort_by_key(stays_down);
             self.chain(&turns);
         }
     }
 
     /// Groups the jobs of the plan by the member that they affect.
-    fn turns(&self) -> BTreeMap<InstanceAddr, Turn> {
-        let mut turns: BTreeMap<InstanceAddr, Turn> = BTreeMap::new();
+    fn turns(&self) -> BTreeMap<InstanceAddr, MemberJobs> {
+        let mut turns: BTreeMap<InstanceAddr, MemberJobs> = BTreeMap::new();
         let objects = self.planning.plan.objects.iter().zip(&self.planning.sources);
         for (index, (object, source)) in objects.enumerate() {
             let job = self.objects[index];
@@ -134,7 +134,7 @@ impl Scheduler<'_> {
 
     /// Makes each input change wait for all earlier jobs. The jobs of members outside a rollout,
     /// as in a cluster that is not running, are ordered here too.
-    fn chain(&mut self, turns: &[Turn]) {
+    fn chain(&mut self, turns: &[MemberJobs]) {
         let jobs = self.jobs_in_order(turns);
         let in_rollout = turns.iter().filter(|turn| turn.is_in_rollout);
         let rollout_jobs: BTreeSet<&usize> = in_rollout.flat_map(|turn| &turn.member).collect();
@@ -155,13 +155,13 @@ impl Scheduler<'_> {
     }
 
     /// Returns the jobs of all turns in the order in which they should run.
-    fn jobs_in_order(&self, turns: &[Turn]) -> Vec<usize> {
+    fn jobs_in_order(&self, turns: &[MemberJobs]) -> Vec<usize> {
         // What an interrupted run wrote may be bad, so it is verified or rolled back first.
         let resumed: Vec<usize> = turns.iter().flat_map(|turn| &turn.resumed).copied().collect();
         let mut before_restarts = resumed.clone();
         // A member that is down may restart first, but still gets its certificate last. It cannot
         // test one, so it would accept a bad one and lose the previous pair.
-        let mut serving_first: Vec<&Turn> = turns.iter().collect();
+        let mut serving_first: Vec<&MemberJobs> = turns.iter().collect();
         serving_first.sort_by_key(|turn| turn.is_down);
         for turn in serving_first {
             for input in &turn.inputs {
@@ -182,7 +182,7 @@ impl Scheduler<'_> {
     }
 
     /// Returns true if the member of another turn waits for an input of `turn`.
-    fn is_awaited_by_others(&self, input: usize, turn: &Turn, turns: &[Turn]) -> bool {
+    fn is_awaited_by_others(&self, input: usize, turn: &MemberJobs, turns: &[MemberJobs]) -> bool {
         // Later members wait for this member's restart, but not for its input as such.
         let dependents = self.waiting_for(input, &turn.member);
         let others = turns.iter().filter(|other| !std::ptr::eq(*other, turn));

@@ -40,7 +40,7 @@ pub fn safeguards(plan: &ScheduledPlan<'_>) -> Safeguards {
         }
     }
     for model in &models {
-        Rollout::of(model).protect(&mut safeguards);
+        ChangedMembers::of(model).protect(&mut safeguards);
     }
     safeguards
 }
@@ -48,7 +48,7 @@ pub fn safeguards(plan: &ScheduledPlan<'_>) -> Safeguards {
 /// Returns true if a plan starts an upgrade of Kubernetes without the snapshot that the
 /// configuration of this cluster asks for.
 pub(super) fn lacks_snapshot_before_upgrade<'p>(model: &'p Model<'p>) -> bool {
-    let rollout = Rollout::of(model);
+    let rollout = ChangedMembers::of(model);
     if !rollout.starts_kubernetes_upgrade() || rollout.configured_directory().is_none() {
         return false;
     }
@@ -139,18 +139,18 @@ impl PlannedMember<'_> {
 }
 
 /// The changes to the members of one cluster.
-struct Rollout<'p> {
+struct ChangedMembers<'p> {
     model: &'p Model<'p>,
     members: Vec<PlannedMember<'p>>,
 }
 
-impl<'p> Rollout<'p> {
-    fn of(model: &'p Model<'p>) -> Rollout<'p> {
+impl<'p> ChangedMembers<'p> {
+    fn of(model: &'p Model<'p>) -> ChangedMembers<'p> {
         let members = model.members().filter_map(|member| {
             let observed = model.observed.members.get(member.object.addr)?;
             Some(PlannedMember { object: member.object, observed })
         });
-        Rollout { model, members: members.collect() }
+        ChangedMembers { model, members: members.collect() }
     }
 
     /// Adds this cluster's steps. They belong to the whole plan: as steps of the first member, they

@@ -16,10 +16,10 @@ use serde_json::{Map, Value as Json, json};
 
 use self::settings::Draft;
 use crate::kube_formats::pod::{flag_in, is_stacked};
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::request;
-use crate::kubeadm::observe::capture::{CaptureRequest, NodeReply, Verdict};
-use crate::kubeadm::observe::inspection::Inspection;
+use crate::kubeadm::observe::capture::{CaptureRequest, CaptureVerdict, NodeReply};
+use crate::kubeadm::observe::inspection::NodeInspection;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::{self, KUBELET_CONFIG};
 
@@ -78,7 +78,7 @@ pub async fn discover(
 
     let inspections = nodes.iter().map(async |node| {
         let inspection =
-            Inspection::of(look, &node.host, &node.name, Some(&node.address), &declared);
+            NodeInspection::of(look, &node.host, &node.name, Some(&node.address), &declared);
         let objections = inspection.await.map_or_else(|why| vec![why], |found| found.objections());
         objections.into_iter().map(|why| format!("{}: {why}", node.name)).collect::<Reasons>()
     });
@@ -144,7 +144,8 @@ async fn check_etcd(
 /// the flags on `networking`, so each round asks for the defaults of what is known by then.
 async fn draft_of(look: &dyn Look, node: &AdoptedNode) -> Result<Draft, String> {
     let inspect = async |draft: &Draft| {
-        Inspection::of(look, &node.host, &node.name, Some(&node.address), &draft.declared()?).await
+        NodeInspection::of(look, &node.host, &node.name, Some(&node.address), &draft.declared()?)
+            .await
     };
     let manifest = read(look, &node.host, paths::MANIFEST).await?;
     let mut draft = Draft::of_address(&node.address, flag_in(&manifest, "secure-port"));
@@ -178,7 +179,7 @@ async fn removed_addons(look: &dyn Look, host: &Host) -> Vec<String> {
         [("addon/coredns", "deployments/coredns"), ("addon/kube-proxy", "daemonsets/kube-proxy")];
     let query = |(_, object): &(&str, &str)| {
         let path = format!("/apis/apps/v1/namespaces/kube-system/{object}");
-        client::get(host, Route::Own, &path).query
+        client::get(host, ApiRoute::Own, &path).query
     };
     let replies = look.ask(host, addons.iter().map(query).collect()).await.unwrap_or_default();
     let absent = addons.iter().zip(replies);
@@ -218,9 +219,9 @@ async fn check_keys(
         let reply = reply.ok_or_else(|| format!("{}: its keys could not be read", node.name))?;
         observed.insert(node.name.clone(), reply.observed());
     }
-    match Verdict::of(&observed, None) {
-        Verdict::Blocked(why) => Err(why),
-        Verdict::Captured | Verdict::Pending(..) => Ok(()),
+    match CaptureVerdict::of(&observed, None) {
+        CaptureVerdict::Blocked(why) => Err(why),
+        CaptureVerdict::Captured | CaptureVerdict::Pending(..) => Ok(()),
     }
 }
 

@@ -11,16 +11,16 @@ use serde_json::Value as Json;
 use super::input;
 use crate::kube_formats::node_marks::CONTROL_PLANE_LABEL;
 use crate::kube_formats::taint::Taint;
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::{elements, object_in};
-use crate::kubeadm::observe::inspection::Inspection;
+use crate::kubeadm::observe::inspection::NodeInspection;
 use crate::kubeadm::observe::reading::ANY_SOCKET;
 use crate::kubeadm::resource::join::registered;
 use crate::kubeadm::spec::certificates::KUBELET_CERTIFICATE;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::paths::API_SERVER;
-use crate::kubeadm::spec::registration::{Flags, objection_to_flag};
+use crate::kubeadm::spec::registration::{KubeletFlags, objection_to_flag};
 use crate::tls::Certificate;
 
 /// Where kubeadm records an API server's address, on its pod.
@@ -41,18 +41,18 @@ pub struct AdoptedNode {
     pub address: String,
     /// Its host.
     pub host: Host,
-    registration: Registration,
+    registration: FoundRegistration,
     /// The socket in the kubelet's flags, unless it is containerd's.
     cri_socket: Option<String>,
 }
 
 /// An entry of `node_registration`. It has only what differs from the default.
 #[derive(Debug, Default, PartialEq, Serialize)]
-struct Registration {
+struct FoundRegistration {
     #[serde(skip_serializing_if = "Option::is_none")]
     taints: Option<Vec<String>>,
-    #[serde(skip_serializing_if = "Flags::is_empty")]
-    kubelet_flags: Flags,
+    #[serde(skip_serializing_if = "KubeletFlags::is_empty")]
+    kubelet_flags: KubeletFlags,
 }
 
 /// A Node object.
@@ -97,22 +97,22 @@ impl Listed {
             taints.is_empty()
         };
         let taints = (!is_default).then(|| taints.iter().map(Taint::to_string).collect());
-        let registration = Registration { taints, kubelet_flags: Flags::new() };
+        let registration = FoundRegistration { taints, kubelet_flags: KubeletFlags::new() };
         Ok(AdoptedNode { name, host: host_at(&address), address, registration, cri_socket: None })
     }
 }
 
 /// A worker, or why it is left out.
-pub(crate) type Worker = Result<AdoptedNode, String>;
+pub(crate) type FoundWorker = Result<AdoptedNode, String>;
 
 /// Returns the control plane nodes and the workers that the API server on `via` lists.
 pub(crate) async fn list(
     look: &dyn Look,
     via: &Host,
     host_at: &dyn Fn(&str) -> Host,
-) -> Result<(Vec<AdoptedNode>, Vec<Worker>), String> {
+) -> Result<(Vec<AdoptedNode>, Vec<FoundWorker>), String> {
     let get = |path: String| {
-        let query = client::get(via, Route::Own, &path).query;
+        let query = client::get(via, ApiRoute::Own, &path).query;
         async move { Ok(look.ask(via, vec![query]).await?.pop().unwrap_or(Reply::Absent)) }
     };
     let listed = paging::list(get, "/api/v1/nodes", None, Listed::of).await;
@@ -143,13 +143,13 @@ fn advertised_address(pod: &Reply) -> Option<IpAddr> {
 /// such worker is no reason to leave the whole control plane alone.
 pub(crate) async fn matching_workers(
     look: &dyn Look,
-    workers: Vec<Worker>,
+    workers: Vec<FoundWorker>,
     declared: &Declared,
 ) -> (Vec<AdoptedNode>, Vec<String>) {
     let checked = workers.into_iter().map(async |worker| {
         let worker = worker?;
         let about = |why: String| format!("{}: {why}", worker.name);
-        let inspection = Inspection::of(look, &worker.host, &worker.name, None, declared).await;
+        let inspection = NodeInspection::of(look, &worker.host, &worker.name, None, declared).await;
         let objections = inspection.map_err(about)?.objections();
         if !objections.is_empty() {
             return Err(about(objections.join("; ")));
@@ -211,7 +211,7 @@ pub(crate) fn inputs(nodes: &[AdoptedNode], workers: &[AdoptedNode]) -> Vec<(&'s
             entries.extend(of_role.iter().map(|node| (node.name.as_str(), &node.registration)));
         }
     }
-    entries.retain(|_, registration| **registration != Registration::default());
+    entries.retain(|_, registration| **registration != FoundRegistration::default());
     let mut inputs = Vec::new();
     if !entries.is_empty() {
         inputs.push(("node_registration", input(entries)));
@@ -230,7 +230,7 @@ mod tests {
 
     use super::*;
 
-    fn node(name: &str, label: &str, taints: &[&str]) -> Worker {
+    fn node(name: &str, label: &str, taints: &[&str]) -> FoundWorker {
         let taints = taints.iter().map(|key| json!({ "key": key, "effect": "NoSchedule" }));
         let object = json!({
             "metadata": { "name": name, "labels": { label: "" } },

@@ -18,7 +18,7 @@ use crate::kubeadm::api::response::elements;
 use crate::kubeadm::observe::drift::is_zero_value;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
-use crate::kubeadm::spec::encryption_config::layout::Layout;
+use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 
 /// The fields of the `ClusterConfiguration` that Quorate sets.
 const MANAGED: [&str; 6] =
@@ -130,7 +130,7 @@ impl Draft {
 
     /// Declares the keys by name, if that gives the API servers an equivalent file. Otherwise the
     /// file stays the operator's, and is captured.
-    pub fn add_encryption(&mut self, keys: &Layout) -> Result<(), String> {
+    pub fn add_encryption(&mut self, keys: &KeyLayout) -> Result<(), String> {
         if keys.has_kms() {
             return Err("its API server uses a KMS plugin, which a rebuild would lack".to_owned());
         }

@@ -48,7 +48,7 @@ pub(crate) enum ClientCall {
     /// The readiness of the API server at another IP address.
     ReadinessOf(String),
     Get {
-        route: Route,
+        route: ApiRoute,
         path: String,
     },
     /// An anonymous request for a URL.
@@ -61,7 +61,7 @@ pub(crate) enum ClientCall {
 
 /// How a host reaches an API server.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) enum Route {
+pub(crate) enum ApiRoute {
     /// Its own API server, with the credentials in `admin.conf`.
     Own,
     /// The server and the credentials of the kubeconfig at this path.
@@ -94,7 +94,7 @@ pub(crate) fn readiness_of(host: &Host, address: &str) -> Ask {
 
 /// Reads a path of the API. If the host's files do not permit that, the reply is a
 /// [`Reply::Value`] with the reason.
-pub(crate) fn get(host: &Host, route: Route, path: &str) -> Ask {
+pub(crate) fn get(host: &Host, route: ApiRoute, path: &str) -> Ask {
     steps::ask(
         host,
         Query::Api { request: request(ClientCall::Get { route, path: path.to_owned() }) },
@@ -147,7 +147,7 @@ impl ClientCall {
     pub async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
         match self {
             ClientCall::Probe(url) => return get_url(caller, url, tls_client::anonymous()).await,
-            ClientCall::Get { route: Route::Kubeconfig(kubeconfig), path } => {
+            ClientCall::Get { route: ApiRoute::Kubeconfig(kubeconfig), path } => {
                 return get_with(caller, kubeconfig, path).await;
             }
             _ => {}

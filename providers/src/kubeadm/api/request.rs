@@ -1,7 +1,7 @@
 //! Requests that are answered with the files and the ports of a node.
 //!
-//! The engine carries a request as JSON, in a query or a step. Each kind is declared beside the code
-//! that answers it, and `requests.rs` finds that code by the kind's name.
+//! The engine carries a request as JSON, in a query or a step. Each kind is declared beside the
+//! code that answers it, and `requests.rs` finds that code by the kind's name.
 
 use quorate_engine::world::{Ask, Host, Op, Query};
 use serde::Serialize;

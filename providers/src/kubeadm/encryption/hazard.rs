@@ -17,11 +17,11 @@ use crate::kubeadm::spec::encryption_config::layout::is_wildcard;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Hazard {
     path: String,
-    cause: Cause,
+    cause: HazardCause,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-enum Cause {
+enum HazardCause {
     /// The file lacks a key that is in use.
     Missing(UsedKey),
     /// An edit makes a key encrypt that no value uses. The other API servers may not have loaded
@@ -47,7 +47,7 @@ impl Hazard {
                 !layout.reads(&used.resource, &used.key)
             };
             if is_missing {
-                return Some(Hazard { path, cause: Cause::Missing(used.clone()) });
+                return Some(Hazard { path, cause: HazardCause::Missing(used.clone()) });
             }
         }
         if node.is_loaded {
@@ -56,7 +56,7 @@ impl Hazard {
         for resource in in_use.iter().map(|used| &used.resource) {
             let key = layout.writer(resource);
             if !in_use.iter().any(|used| used.resource == *resource && used.key.is_same(&key)) {
-                let cause = Cause::Unproven(UsedKey { resource: resource.clone(), key });
+                let cause = HazardCause::Unproven(UsedKey { resource: resource.clone(), key });
                 return Some(Hazard { path, cause });
             }
         }
@@ -67,11 +67,11 @@ impl Hazard {
     pub fn reason(&self, name: &str) -> String {
         let path = self.path.escape_debug();
         match &self.cause {
-            Cause::Missing(UsedKey { resource, key }) => format!(
+            HazardCause::Missing(UsedKey { resource, key }) => format!(
                 "{path} on {name} lacks the key {key} with which {} are stored in etcd",
                 resource.escape_debug()
             ),
-            Cause::Unproven(UsedKey { resource, key }) => format!(
+            HazardCause::Unproven(UsedKey { resource, key }) => format!(
                 "{path} on {name} was edited to write {} with the key {key}, which the other API \
                  servers may be unable to read",
                 resource.escape_debug()
@@ -87,7 +87,7 @@ impl Hazard {
             Quorate::Apply.scope(Scope::AsWritten)
         );
         match self.cause {
-            Cause::Missing(_) => Diagnostic::error("Encryption key is missing", detail).help(
+            HazardCause::Missing(_) => Diagnostic::error("Encryption key is missing", detail).help(
                 if_declared
                     + help!(
                         "Otherwise put the key back, with its original secret. `{}` writes all \
@@ -95,7 +95,7 @@ impl Hazard {
                         Quorate::KubernetesExportKeys.with("DIR")
                     ),
             ),
-            Cause::Unproven(_) => Diagnostic::error("Encryption key is untried", detail).help(
+            HazardCause::Unproven(_) => Diagnostic::error("Encryption key is untried", detail).help(
                 if_declared
                     + "Otherwise put the previous key first again. If every API server has loaded \
                        the new key, restart one yourself, and write a value through it.",

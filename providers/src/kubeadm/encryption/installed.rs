@@ -8,7 +8,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::usage::{self, Usage, UsageRequest};
+use super::usage::{self, StoredKeyUsage, UsageRequest};
 use crate::attrs::typed::stored_as_json;
 use crate::kube_formats::container::Container;
 use crate::kube_formats::encryption::{self, Encryption};
@@ -16,8 +16,8 @@ use crate::kube_formats::flag_files;
 use crate::kubeadm::api::client;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::commands::{backup, programs};
-use crate::kubeadm::spec::encryption_config::keyring::Keyring;
-use crate::kubeadm::spec::encryption_config::layout::{Layout, SECRETS};
+use crate::kubeadm::spec::encryption_config::keyring::EncryptionKeyring;
+use crate::kubeadm::spec::encryption_config::layout::{KeyLayout, SECRETS};
 use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST, STOPPED};
 use crate::kubeadm::spec::version;
 
@@ -47,8 +47,8 @@ impl InstalledFile {
         self.encryption.is_some()
     }
 
-    pub(crate) fn keyring(&self) -> Keyring {
-        Keyring::of(self.encryption.as_ref().map_or(&Json::Null, |file| &file.config))
+    pub(crate) fn keyring(&self) -> EncryptionKeyring {
+        EncryptionKeyring::of(self.encryption.as_ref().map_or(&Json::Null, |file| &file.config))
     }
 
     async fn is_loaded(&self, caller: &Caller) -> Result<bool, WorldError> {
@@ -73,12 +73,15 @@ async fn read_config(caller: &Caller, path: String) -> Result<Encryption, WorldE
     Ok(Encryption::parse(path, &text))
 }
 
-fn layout_of(file: &Encryption) -> Option<Layout> {
-    file.config.is_object().then(|| Layout::of(&file.config))
+fn layout_of(file: &Encryption) -> Option<KeyLayout> {
+    file.config.is_object().then(|| KeyLayout::of(&file.config))
 }
 
 /// Returns the layout of the file at `path`, or `None` if it is missing or invalid.
-pub(crate) async fn read_layout(caller: &Caller, path: &str) -> Result<Option<Layout>, WorldError> {
+pub(crate) async fn read_layout(
+    caller: &Caller,
+    path: &str,
+) -> Result<Option<KeyLayout>, WorldError> {
     Ok(layout_of(&read_config(caller, path.to_owned()).await?))
 }
 
@@ -88,21 +91,21 @@ pub(crate) struct NodeKeys {
     /// The path of its encryption configuration, if it has one.
     pub path: Option<String>,
     /// What it has at its next start. `None` if that file is missing or invalid.
-    pub layout: Option<Layout>,
+    pub layout: Option<KeyLayout>,
     /// False if the file has changed since the process read it.
     pub is_loaded: bool,
     /// True if a rollback could still bring back an earlier file.
     pub is_unfinished: bool,
     pub is_ready: bool,
     /// `None` if there was no reason to read etcd.
-    pub usage: Option<Usage>,
+    pub usage: Option<StoredKeyUsage>,
 }
 
 stored_as_json!(NodeKeys);
 
 impl NodeKeys {
     /// Returns a healthy API server that runs with this layout.
-    pub fn serving(layout: Layout, usage: Usage) -> NodeKeys {
+    pub fn serving(layout: KeyLayout, usage: StoredKeyUsage) -> NodeKeys {
         NodeKeys {
             path: None,
             layout: Some(layout),
@@ -121,12 +124,12 @@ impl NodeKeys {
 
 /// When to read the values in etcd. That transfers all Secrets, so a quiet plan does not.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) enum Scan {
+pub(crate) enum KeyScan {
     /// If the file has been edited, or if the API server fails as it does without a key.
     #[default]
     IfSuspect,
     /// Also if the node has another layout.
-    UnlessInstalled(Layout),
+    UnlessInstalled(KeyLayout),
     Always,
     Never,
 }
@@ -134,7 +137,7 @@ pub(crate) enum Scan {
 /// The query for a [`KeysReply`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct KeysRequest {
-    pub scan: Scan,
+    pub scan: KeyScan,
     /// What to read besides the Secrets and the resources that the node encrypts.
     pub resources: BTreeSet<String>,
 }
@@ -149,7 +152,7 @@ stored_as_json!(KeysRequest);
 #[derive(Serialize, Deserialize)]
 pub(crate) struct KeysReply {
     pub node: NodeKeys,
-    pub keyring: Keyring,
+    pub keyring: EncryptionKeyring,
 }
 
 impl KeysReply {
@@ -161,12 +164,12 @@ impl KeysReply {
 
 impl KeysRequest {
     pub const WITHOUT_SCAN: KeysRequest =
-        KeysRequest { scan: Scan::Never, resources: BTreeSet::new() };
+        KeysRequest { scan: KeyScan::Never, resources: BTreeSet::new() };
 
     pub async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let Some(file) = InstalledFile::read(caller).await? else { return Ok(Reply::Absent) };
         // No keys are declared or installed, so no rule can be broken.
-        if matches!(self.scan, Scan::IfSuspect) && !file.encrypts() {
+        if matches!(self.scan, KeyScan::IfSuspect) && !file.encrypts() {
             return Ok(Reply::Absent);
         }
         let reply = KeysReply { node: self.observe(caller, &file).await?, keyring: file.keyring() };
@@ -181,20 +184,20 @@ impl KeysRequest {
             caller.exists(&backup),
             caller.answer(&readiness)
         )?;
-        let layout = file.encryption.as_ref().map_or(Some(Layout::default()), layout_of);
+        let layout = file.encryption.as_ref().map_or(Some(KeyLayout::default()), layout_of);
         // An API server that cannot decrypt a Secret fails its check `informer-sync`.
         let is_suspect = !is_loaded || matches!(readiness, Reply::Http { status: 500, .. });
         let must_scan = match &self.scan {
-            Scan::IfSuspect => is_suspect,
-            Scan::UnlessInstalled(expected) => is_suspect || layout.as_ref() != Some(expected),
-            Scan::Always => true,
-            Scan::Never => false,
+            KeyScan::IfSuspect => is_suspect,
+            KeyScan::UnlessInstalled(expected) => is_suspect || layout.as_ref() != Some(expected),
+            KeyScan::Always => true,
+            KeyScan::Never => false,
         };
         let mut usage = None;
         if must_scan {
             let mut resources = self.resources.clone();
             resources.insert(SECRETS.to_owned());
-            resources.extend(layout.iter().flat_map(Layout::resources).cloned());
+            resources.extend(layout.iter().flat_map(KeyLayout::resources).cloned());
             let query = request::ask(&caller.host, &UsageRequest(resources)).query;
             usage = Some(usage::decode(&caller.answer(&query).await?));
         }

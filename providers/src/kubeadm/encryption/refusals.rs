@@ -2,60 +2,72 @@
 
 use quorate_engine::diag::Diagnostic;
 
-use super::rules::{Objection, Reason, Situation};
-use crate::kubeadm::spec::encryption_config::layout::{Key, Layout};
-use crate::kubeadm::spec::encryption_config::source::Source;
+use super::rules::{KeyObjection, KeyObstacle, Situation};
+use crate::kubeadm::spec::encryption_config::layout::{EncryptionKey, KeyLayout};
+use crate::kubeadm::spec::encryption_config::source::KeySource;
 
-impl Objection {
+impl KeyObjection {
     fn cause(&self) -> String {
         let resource = self.resource.escape_debug();
         match &self.reason {
-            Reason::InUse => format!("{resource} in etcd still use it"),
-            Reason::UsageUnknown(why) => format!("{resource} in etcd may still use it, and {why}"),
-            Reason::Rebuild => format!("the restored {resource} may use it"),
-            Reason::WrittenBy(node) => format!("the API server of {node} still writes with it"),
-            Reason::UnreadableFor(node) => format!("the API server of {node} cannot read it yet"),
-            Reason::Unsettled(node) => format!("the last change of {node} is not in effect yet"),
-            Reason::Unread(node) => format!("the keys of {node} were not read"),
+            KeyObstacle::InUse => format!("{resource} in etcd still use it"),
+            KeyObstacle::UsageUnknown(why) => {
+                format!("{resource} in etcd may still use it, and {why}")
+            }
+            KeyObstacle::Rebuild => format!("the restored {resource} may use it"),
+            KeyObstacle::WrittenBy(node) => {
+                format!("the API server of {node} still writes with it")
+            }
+            KeyObstacle::UnreadableFor(node) => {
+                format!("the API server of {node} cannot read it yet")
+            }
+            KeyObstacle::Unsettled(node) => {
+                format!("the last change of {node} is not in effect yet")
+            }
+            KeyObstacle::Unread(node) => format!("the keys of {node} were not read"),
         }
     }
 
     fn next_step(&self) -> String {
         match &self.reason {
-            Reason::InUse => {
+            KeyObstacle::InUse => {
                 format!("Rewrite them, and apply again:\n  {}", rewrite(&self.resource))
             }
-            Reason::UsageUnknown(_) => "Keep the key until etcd is available again.".to_owned(),
-            Reason::Rebuild => "The next apply removes it, unless it is in use.".to_owned(),
-            Reason::WrittenBy(_) => format!(
+            KeyObstacle::UsageUnknown(_) => {
+                "Keep the key until etcd is available again.".to_owned()
+            }
+            KeyObstacle::Rebuild => "The next apply removes it, unless it is in use.".to_owned(),
+            KeyObstacle::WrittenBy(_) => format!(
                 "Once an apply has put another key before it, rewrite the values:\n  {}",
                 rewrite(&self.resource)
             ),
-            Reason::UnreadableFor(_) | Reason::Unsettled(_) | Reason::Unread(_) => {
+            KeyObstacle::UnreadableFor(_) | KeyObstacle::Unsettled(_) | KeyObstacle::Unread(_) => {
                 "First finish an apply with the previous keys, and then change them.".to_owned()
             }
         }
     }
 
     /// Refuses to let the key encrypt.
-    pub fn early_writer(&self, source: &Source, situation: &Situation) -> Diagnostic {
+    pub fn early_writer(&self, source: &KeySource, situation: &Situation) -> Diagnostic {
         let key = &self.key;
         let detail = format!("{key} cannot be first: {}. Nothing was changed.", self.cause());
         let error = Diagnostic::error("Encryption key is not on all nodes yet", detail);
-        let Reason::UnreadableFor(node) = &self.reason else { return error.help(self.next_step()) };
+        let KeyObstacle::UnreadableFor(node) = &self.reason else {
+            return error.help(self.next_step());
+        };
         let layout = situation.nodes.get(node).and_then(|node| node.layout.as_ref());
         let Some(current) = layout.map(|layout| layout.writer(&self.resource)) else {
             return error.help(self.next_step());
         };
         let first = match source {
-            Source::Names(names) => {
+            KeySource::Names(names) => {
                 let mut list = vec![current.short_name()];
                 list.extend(
                     names.iter().map(String::as_str).filter(|name| *name != current.short_name()),
                 );
                 format!("encryption_keys = {list:?}")
             }
-            Source::File(_) => format!("the unchanged {current} before the new key"),
+            KeySource::File(_) => format!("the unchanged {current} before the new key"),
         };
         error.help(format!("First apply with {first}. Then put {:?} first.", key.short_name()))
     }
@@ -75,7 +87,7 @@ impl Objection {
 }
 
 /// Reminds of the values that keep their key when another one starts to encrypt.
-pub(crate) fn rewrites(situation: &Situation, after: &Layout) -> Vec<Diagnostic> {
+pub(crate) fn rewrites(situation: &Situation, after: &KeyLayout) -> Vec<Diagnostic> {
     let mut warnings = Vec::new();
     for resource in after.resources() {
         let loaded = situation.nodes.values().filter(|node| node.is_loaded);
@@ -94,7 +106,7 @@ pub(crate) fn rewrites(situation: &Situation, after: &Layout) -> Vec<Diagnostic>
     warnings
 }
 
-fn stored_with(key: &Key) -> String {
+fn stored_with(key: &EncryptionKey) -> String {
     if key.is_identity() { "in plaintext".to_owned() } else { format!("encrypted with {key}") }
 }
 

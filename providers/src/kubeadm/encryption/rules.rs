@@ -12,17 +12,17 @@ use super::usage::UsedKey;
 use crate::attrs::typed::stored_as_json;
 use crate::kubeadm::spec::encryption_config::keyring::GENERATED_PROVIDER;
 use crate::kubeadm::spec::encryption_config::layout::{
-    Entry, IDENTITY, Key, Layout, SECRETS, is_wildcard,
+    EncryptionKey, IDENTITY, KeyLayout, LayoutEntry, SECRETS, is_wildcard,
 };
 
 /// The keys of a cluster whose configuration declares them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ManagedKeys {
-    pub declared: Layout,
+    pub declared: KeyLayout,
     /// What each node gets: the declared keys, and those that are still needed.
-    pub installed: Layout,
+    pub installed: KeyLayout,
     /// All keys that the cluster has ever had, which its backups need.
-    pub sealed: Layout,
+    pub sealed: KeyLayout,
 }
 
 stored_as_json!(ManagedKeys);
@@ -32,7 +32,7 @@ pub(crate) struct Situation {
     /// The last decision.
     pub recorded: Option<ManagedKeys>,
     /// The keys that were captured before any were declared.
-    pub captured: Layout,
+    pub captured: KeyLayout,
     /// The API servers that were read, by the name of their node.
     pub nodes: BTreeMap<String, NodeKeys>,
     /// A node that may have an API server, and was not read.
@@ -45,7 +45,7 @@ pub(crate) struct Situation {
 
 /// Why a key cannot leave, or cannot encrypt. Most variants name a node.
 #[derive(Debug, PartialEq)]
-pub(crate) enum Reason {
+pub(crate) enum KeyObstacle {
     InUse,
     /// etcd could not be read, for this reason.
     UsageUnknown(String),
@@ -58,18 +58,18 @@ pub(crate) enum Reason {
 
 /// A key of a resource to which one of the two rules applies.
 #[derive(Debug)]
-pub(crate) struct Objection {
+pub(crate) struct KeyObjection {
     pub resource: String,
-    pub key: Key,
-    pub reason: Reason,
+    pub key: EncryptionKey,
+    pub reason: KeyObstacle,
 }
 
 impl Situation {
     /// Returns the layout for `encryption_keys`. A name keeps its key, even after a removal. A new
     /// name has no fingerprint yet.
-    pub fn resolve(&self, names: &[String]) -> Layout {
+    pub fn resolve(&self, names: &[String]) -> KeyLayout {
         let known = self.known();
-        let mut sources: Vec<&Layout> = self.installed().into_iter().collect();
+        let mut sources: Vec<&KeyLayout> = self.installed().into_iter().collect();
         // At any other time, a compromised node could choose the secret of the next key.
         if self.recorded.is_none() || self.is_resumed {
             sources.extend(self.layouts());
@@ -79,19 +79,22 @@ impl Situation {
         for name in names {
             let mut existing = sources.iter().flat_map(|layout| layout.keys());
             keys.push(match existing.find(|key| key.short_name() == name) {
-                _ if name == IDENTITY => Key::identity(),
+                _ if name == IDENTITY => EncryptionKey::identity(),
                 Some(key) => key.clone(),
-                None => Key { name: format!("{GENERATED_PROVIDER}:{name}"), fingerprint: None },
+                None => EncryptionKey {
+                    name: format!("{GENERATED_PROVIDER}:{name}"),
+                    fingerprint: None,
+                },
             });
         }
-        let mut layout = Layout(vec![Entry { resources: vec![SECRETS.to_owned()], keys }]);
+        let mut layout = KeyLayout(vec![LayoutEntry { resources: vec![SECRETS.to_owned()], keys }]);
         // Secrets from before the encryption stay readable, also those in a backup.
-        layout.add_reader(SECRETS, &Key::identity());
+        layout.add_reader(SECRETS, &EncryptionKey::identity());
         layout
     }
 
     /// Applies the first rule: returns a key that would start to encrypt too early.
-    pub fn early_writer(&self, declared: &Layout) -> Option<Objection> {
+    pub fn early_writer(&self, declared: &KeyLayout) -> Option<KeyObjection> {
         for resource in self.resources(declared) {
             let key = declared.writer(&resource);
             // Any node may write with it by now. One that lacks it is being repaired.
@@ -104,22 +107,22 @@ impl Situation {
             let lacks_key = |node: &NodeKeys| {
                 !node.layout.as_ref().is_some_and(|layout| layout.reads(&resource, &key))
             };
-            let reason = self.node_that(lacks_key).map(Reason::UnreadableFor);
+            let reason = self.node_that(lacks_key).map(KeyObstacle::UnreadableFor);
             if let Some(reason) = reason.or_else(|| self.doubt_about_nodes()) {
-                return Some(Objection { resource, key, reason });
+                return Some(KeyObjection { resource, key, reason });
             }
         }
         None
     }
 
     /// Applies the second rule. Also returns the keys that stay although they are not `declared`.
-    pub fn decide(&self, declared: Layout) -> (ManagedKeys, Vec<Objection>) {
+    pub fn decide(&self, declared: KeyLayout) -> (ManagedKeys, Vec<KeyObjection>) {
         let known = self.known();
         let mut installed = declared.clone();
         let mut retained = Vec::new();
         for resource in self.resources(&declared) {
             let on_hosts = self.installed().into_iter().chain(self.layouts());
-            let on_hosts: Vec<Key> =
+            let on_hosts: Vec<EncryptionKey> =
                 on_hosts.flat_map(|layout| layout.readers(&resource)).collect();
             for key in on_hosts.iter().chain(&known.readers(&resource)) {
                 if installed.reads(&resource, key) {
@@ -132,7 +135,7 @@ impl Situation {
                 };
                 if let Some(reason) = reason {
                     installed.add_reader(&resource, key);
-                    retained.push(Objection {
+                    retained.push(KeyObjection {
                         resource: resource.clone(),
                         key: key.clone(),
                         reason,
@@ -144,9 +147,9 @@ impl Situation {
         (ManagedKeys { declared, installed, sealed }, retained)
     }
 
-    fn reason_to_stay(&self, resource: &str, key: &Key) -> Option<Reason> {
+    fn reason_to_stay(&self, resource: &str, key: &EncryptionKey) -> Option<KeyObstacle> {
         if self.is_rebuild {
-            return Some(Reason::Rebuild);
+            return Some(KeyObstacle::Rebuild);
         }
         // Otherwise the key's removal has begun, or it was added by hand and may be invalid. It
         // then stays only for an API server that proves it.
@@ -158,26 +161,26 @@ impl Situation {
         };
         // It could encrypt another value at any moment.
         if let Some(name) = self.node_that(writes) {
-            return Some(Reason::WrittenBy(name));
+            return Some(KeyObstacle::WrittenBy(name));
         }
         match self.may_be_in_use(resource, key) {
-            Ok(true) => Some(Reason::InUse),
-            Err(why) => Some(Reason::UsageUnknown(why)),
+            Ok(true) => Some(KeyObstacle::InUse),
+            Err(why) => Some(KeyObstacle::UsageUnknown(why)),
             Ok(false) if is_expected => self.doubt_about_nodes(),
             Ok(false) => None,
         }
     }
 
     /// A restore can bring back values whose key has left the hosts.
-    fn reason_to_return(&self, resource: &str, key: &Key) -> Option<Reason> {
+    fn reason_to_return(&self, resource: &str, key: &EncryptionKey) -> Option<KeyObstacle> {
         // The plugin of a KMS provider may be gone, and the API server would wait for it.
         if self.is_rebuild && (key.has_secret() || key.is_identity()) {
-            return Some(Reason::Rebuild);
+            return Some(KeyObstacle::Rebuild);
         }
-        self.is_proven_in_use(resource, key).then_some(Reason::InUse)
+        self.is_proven_in_use(resource, key).then_some(KeyObstacle::InUse)
     }
 
-    fn is_proven_in_use(&self, resource: &str, key: &Key) -> bool {
+    fn is_proven_in_use(&self, resource: &str, key: &EncryptionKey) -> bool {
         // The values that are read for a wildcard always include plaintext.
         if is_wildcard(resource) && key.is_identity() {
             return false;
@@ -186,7 +189,7 @@ impl Situation {
     }
 
     /// Asks the nodes that have the key, because the others can compare only its name.
-    fn may_be_in_use(&self, resource: &str, key: &Key) -> Result<bool, String> {
+    fn may_be_in_use(&self, resource: &str, key: &EncryptionKey) -> Result<bool, String> {
         let mut by_secret = None;
         let mut by_name = None;
         let mut failure = "no node has an API server".to_owned();
@@ -202,7 +205,7 @@ impl Situation {
             if node.layout.as_ref().is_some_and(|layout| layout.has(key)) {
                 *by_secret.get_or_insert(false) |= in_use.iter().any(|used| used.key.is_same(key));
             } else {
-                let unidentified = Key { fingerprint: None, ..key.clone() };
+                let unidentified = EncryptionKey { fingerprint: None, ..key.clone() };
                 *by_name.get_or_insert(false) |= in_use.iter().any(|used| used.key == unidentified);
             }
         }
@@ -210,32 +213,32 @@ impl Situation {
     }
 
     /// Returns a node whose API server may have other keys than it appears to have.
-    fn doubt_about_nodes(&self) -> Option<Reason> {
-        let unsettled = self.node_that(|node| !node.is_settled()).map(Reason::Unsettled);
-        unsettled.or_else(|| self.unread.clone().map(Reason::Unread))
+    fn doubt_about_nodes(&self) -> Option<KeyObstacle> {
+        let unsettled = self.node_that(|node| !node.is_settled()).map(KeyObstacle::Unsettled);
+        unsettled.or_else(|| self.unread.clone().map(KeyObstacle::Unread))
     }
 
     fn node_that(&self, is_meant: impl Fn(&NodeKeys) -> bool) -> Option<String> {
         self.nodes.iter().find(|(_, node)| is_meant(node)).map(|(name, _)| name.clone())
     }
 
-    fn installed(&self) -> Option<&Layout> {
+    fn installed(&self) -> Option<&KeyLayout> {
         self.recorded.as_ref().map(|recorded| &recorded.installed)
     }
 
-    fn layouts(&self) -> impl Iterator<Item = &Layout> {
+    fn layouts(&self) -> impl Iterator<Item = &KeyLayout> {
         self.nodes.values().filter_map(|node| node.layout.as_ref())
     }
 
     /// Returns the keys whose secrets the state has.
-    pub fn known(&self) -> Layout {
+    pub fn known(&self) -> KeyLayout {
         self.recorded.as_ref().map_or(&self.captured, |recorded| &recorded.sealed).clone()
     }
 
-    fn resources(&self, declared: &Layout) -> BTreeSet<String> {
+    fn resources(&self, declared: &KeyLayout) -> BTreeSet<String> {
         let known = self.known();
         let layouts = [declared, &known].into_iter().chain(self.layouts());
-        layouts.flat_map(Layout::resources).cloned().collect()
+        layouts.flat_map(KeyLayout::resources).cloned().collect()
     }
 }
 
@@ -244,17 +247,17 @@ mod tests {
     use super::*;
 
     /// `a'` is another secret under the name `a`, and `a?` an unknown one.
-    fn key(word: &str) -> Key {
+    fn key(word: &str) -> EncryptionKey {
         if word == IDENTITY {
-            return Key::identity();
+            return EncryptionKey::identity();
         }
         let fingerprint = (!word.ends_with('?')).then(|| word.to_owned());
-        Key { name: format!("aescbc:{}", &word[..1]), fingerprint }
+        EncryptionKey { name: format!("aescbc:{}", &word[..1]), fingerprint }
     }
 
-    fn layout(words: &str) -> Layout {
+    fn layout(words: &str) -> KeyLayout {
         let keys = words.split(' ').map(key).collect();
-        Layout(vec![Entry { resources: vec![SECRETS.to_owned()], keys }])
+        KeyLayout(vec![LayoutEntry { resources: vec![SECRETS.to_owned()], keys }])
     }
 
     /// The state has the keys `a`, `b` and `c`. Without `used`, etcd is down.
@@ -269,7 +272,7 @@ mod tests {
                 installed,
                 sealed: layout("a b c"),
             }),
-            captured: Layout::default(),
+            captured: KeyLayout::default(),
             nodes: [("cp0".to_owned(), node)].into(),
             unread: None,
             is_rebuild: false,
@@ -304,25 +307,26 @@ mod tests {
         let mut loaded = situation("a b", "a b", None);
         assert_eq!(reason(&loaded, "b a"), None);
         for declared in ["c a", "b' a", "identity a"] {
-            assert_eq!(reason(&loaded, declared), Some(Reason::UnreadableFor("cp0".into())));
+            assert_eq!(reason(&loaded, declared), Some(KeyObstacle::UnreadableFor("cp0".into())));
         }
         loaded.unread = Some("cp1".into());
-        assert_eq!(reason(&loaded, "b a"), Some(Reason::Unread("cp1".into())));
+        assert_eq!(reason(&loaded, "b a"), Some(KeyObstacle::Unread("cp1".into())));
         assert_eq!(reason(&loaded, "a b c"), None);
         loaded.nodes.values_mut().for_each(|node| node.is_loaded = false);
-        assert_eq!(reason(&loaded, "b a"), Some(Reason::Unsettled("cp0".into())));
+        assert_eq!(reason(&loaded, "b a"), Some(KeyObstacle::Unsettled("cp0".into())));
     }
 
     #[test]
     fn resource_that_is_no_longer_listed_keeps_its_key() {
-        let (keys, _) = situation("identity a", "identity a", Some("a")).decide(Layout::default());
+        let (keys, _) =
+            situation("identity a", "identity a", Some("a")).decide(KeyLayout::default());
         assert_eq!(keys.installed, layout("identity a"));
     }
 
     #[test]
     fn node_cannot_choose_the_secret_of_a_new_name() {
         let resolved = situation("a", "a d", None).resolve(&["c".into(), "d".into()]);
-        let keys: Vec<&Key> = resolved.keys().collect();
+        let keys: Vec<&EncryptionKey> = resolved.keys().collect();
         assert_eq!(*keys[0], key("c"));
         assert!(keys[1].is_unknown());
     }

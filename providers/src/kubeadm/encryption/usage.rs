@@ -14,7 +14,7 @@ use crate::etcd_api::client::Session;
 use crate::kube_formats::container::Container;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::spec::encryption_config::cipher;
-use crate::kubeadm::spec::encryption_config::layout::{Key, is_wildcard};
+use crate::kubeadm::spec::encryption_config::layout::{EncryptionKey, is_wildcard};
 
 /// The resources that are not stored under their own name.
 /// (kubernetes, pkg/kubeapiserver/default_storage_factory_builder.go)
@@ -31,11 +31,11 @@ const STORED_AS: [(&str, &str); 5] = [
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct UsedKey {
     pub resource: String,
-    pub key: Key,
+    pub key: EncryptionKey,
 }
 
 /// The keys in use, or why they are not known.
-pub(crate) type Usage = Result<Vec<UsedKey>, String>;
+pub(crate) type StoredKeyUsage = Result<Vec<UsedKey>, String>;
 
 /// Asks for the keys with which these resources are stored in etcd.
 #[derive(Serialize, Deserialize)]
@@ -52,7 +52,7 @@ impl UsageRequest {
 }
 
 /// Reads all values of the `resources`, with the endpoints and the certificate of the host's API
-/// server. The reply is a [`Usage`].
+/// server. The reply is a [`StoredKeyUsage`].
 async fn read_usage(caller: &Caller, resources: &BTreeSet<String>) -> Result<Reply, WorldError> {
     let usage = match InstalledFile::read(caller).await? {
         Some(file) => scan(caller, &file, resources).await,
@@ -62,12 +62,16 @@ async fn read_usage(caller: &Caller, resources: &BTreeSet<String>) -> Result<Rep
 }
 
 /// Decodes the reply of [`answer`].
-pub(crate) fn decode(reply: &Reply) -> Usage {
+pub(crate) fn decode(reply: &Reply) -> StoredKeyUsage {
     let Reply::Message(bytes) = reply else { return Err("the query failed".to_owned()) };
     serde_json::from_slice(bytes).map_err(|error| error.to_string())?
 }
 
-async fn scan(caller: &Caller, file: &InstalledFile, resources: &BTreeSet<String>) -> Usage {
+async fn scan(
+    caller: &Caller,
+    file: &InstalledFile,
+    resources: &BTreeSet<String>,
+) -> StoredKeyUsage {
     let server = &file.api_server;
     let credentials = credentials_of(server).ok_or("the API server has no etcd certificate")?;
     let session = Session { caller, credentials: &credentials };

@@ -7,7 +7,7 @@
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Reply};
 
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::response::{object_in, why_unusable};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::version::{is_behind, reported_version};
@@ -18,7 +18,7 @@ pub(crate) fn ask(host: &Host, declared: &Declared) -> Option<Ask> {
         return None;
     }
     let path = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
-    Some(client::get(host, Route::Own, path))
+    Some(client::get(host, ApiRoute::Own, path))
 }
 
 /// Returns the version in a reply to [`ask`].

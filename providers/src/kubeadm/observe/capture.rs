@@ -16,7 +16,7 @@ use crate::kube_formats::kubeadm_config::Settings;
 use crate::kube_formats::pod::flag_in;
 use crate::kubeadm::api::client::Client;
 use crate::kubeadm::api::request::NodeRequest;
-use crate::kubeadm::spec::keys::{CA, Keys, PKI};
+use crate::kubeadm::spec::keys::{CA, ControlPlaneKeys, PKI};
 use crate::kubeadm::spec::paths::{self, INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
 use crate::kubeadm::spec::version::{self, release_of};
 
@@ -40,10 +40,10 @@ impl CaptureRequest {
     }
 }
 
-/// What one host has. It contains keys, so only its [`Summary`] may reach a plan.
+/// What one host has. It contains keys, so only its [`CaptureSummary`] may reach a plan.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct NodeReply {
-    pub keys: Keys,
+    pub keys: ControlPlaneKeys,
     /// `None` unless the host's API server returns them.
     pub settings: Option<Settings>,
     /// The API server's manifest, also if a restore has moved it aside.
@@ -55,7 +55,7 @@ pub(crate) struct NodeReply {
 record! {
     /// Describes keys and settings without revealing them. `files` and `settings` have a digest
     /// for each path. The state has no `settings` if the configuration declares them.
-    pub(crate) struct Summary {
+    pub(crate) struct CaptureSummary {
         files: BTreeMap<String, String>,
         encryption_file: Option<String>,
         encryption_keys: Vec<String>,
@@ -68,7 +68,7 @@ record! {
     /// A host as a plan sees it. It has `etcd_servers` if it has an API server, and `is_node` once
     /// kubeadm has set it up. `fields` are the settings in the ConfigMaps, without secret values.
     pub(crate) struct ObservedNode {
-        summary: Summary,
+        summary: CaptureSummary,
         etcd_servers: Option<String>,
         is_node: bool,
         fields: Option<Fields>,
@@ -87,7 +87,7 @@ impl NodeReply {
         let mut files = texts(caller, &paths).await?;
         let manifest = files.remove(MANIFEST).or(files.remove(STOPPED));
         let is_initializing = files.remove(INIT_CONFIG).is_some();
-        let mut keys = Keys { pki: files, encryption: None };
+        let mut keys = ControlPlaneKeys { pki: files, encryption: None };
         if let Some(Mount { path, .. }) = manifest.as_deref().and_then(encryption::mount_in) {
             let text = texts(caller, &[&path]).await?.remove(&path).unwrap_or_default();
             let config = serde_saphyr::from_str(&text).unwrap_or_default();
@@ -135,7 +135,7 @@ impl NodeReply {
                 value.clear();
             }
         }
-        let summary = Summary {
+        let summary = CaptureSummary {
             files: self.keys.digests(),
             encryption_file: encryption.map(|encryption| encryption.path.clone()),
             encryption_keys: encryption.into_iter().flat_map(Encryption::key_names).collect(),
@@ -174,7 +174,7 @@ async fn texts(caller: &Caller, paths: &[&str]) -> Result<BTreeMap<String, Strin
 impl ObservedNode {
     /// Returns a host that kubeadm has not set up.
     pub fn empty() -> ObservedNode {
-        let summary = Summary {
+        let summary = CaptureSummary {
             files: BTreeMap::new(),
             encryption_file: None,
             encryption_keys: Vec::new(),
@@ -185,7 +185,7 @@ impl ObservedNode {
     }
 
     /// Returns a control plane node that has these keys and settings.
-    pub fn joined(summary: &Summary, etcd_servers: &str) -> ObservedNode {
+    pub fn joined(summary: &CaptureSummary, etcd_servers: &str) -> ObservedNode {
         let etcd_servers = Some(etcd_servers.to_owned());
         ObservedNode { summary: summary.clone(), etcd_servers, is_node: true, fields: None }
     }
@@ -201,7 +201,7 @@ impl ObservedNode {
     }
 }
 
-impl Summary {
+impl CaptureSummary {
     /// Leaves out an encryption configuration whose keys are declared, and so not captured.
     pub fn omit_encryption(&mut self) {
         if let Some(path) = self.encryption_file.take() {
@@ -217,7 +217,7 @@ impl Summary {
     }
 
     /// Lists what is known to differ from `other`.
-    pub fn differences(&self, other: &Summary) -> Option<String> {
+    pub fn differences(&self, other: &CaptureSummary) -> Option<String> {
         let mut parts = BTreeSet::new();
         for path in self.files.keys().chain(other.files.keys()) {
             if self.files.get(path) != other.files.get(path) {
@@ -260,57 +260,62 @@ pub(crate) fn level_versions(nodes: &mut BTreeMap<String, ObservedNode>) {
 }
 
 /// How the nodes that have an API server compare with the state.
-pub(crate) enum Verdict {
+pub(crate) enum CaptureVerdict {
     /// The state has their keys, or there are no such nodes.
     Captured,
     /// They agree, and the state lacks what is named here.
-    Pending(String, Summary),
+    Pending(String, CaptureSummary),
     /// Their keys cannot be captured, for this reason.
     Blocked(String),
 }
 
-impl Verdict {
+impl CaptureVerdict {
     /// Decides whether the keys and settings of `nodes` may replace the `captured` ones.
     ///
     /// The captured ones are what a lost control plane is rebuilt from, and what a joining control
     /// plane node gets.
-    pub fn of(nodes: &BTreeMap<String, ObservedNode>, captured: Option<&Summary>) -> Verdict {
+    pub fn of(
+        nodes: &BTreeMap<String, ObservedNode>,
+        captured: Option<&CaptureSummary>,
+    ) -> CaptureVerdict {
         let api_servers = || nodes.iter().filter(|(_, node)| node.has_api_server());
         // The others are compared with a node that returned its settings, if there is one.
         let with_settings = api_servers().find(|(_, node)| node.summary.settings.is_some());
         let Some((reference_name, reference)) = with_settings.or(api_servers().next()) else {
-            return Verdict::Captured;
+            return CaptureVerdict::Captured;
         };
         let reference = &reference.summary;
         // A control plane cannot be rebuilt from an incomplete set of keys.
         for (name, node) in api_servers() {
             if let Some(path) = node.summary.missing() {
-                return Verdict::Blocked(format!("{name} has no valid {path}"));
+                return CaptureVerdict::Blocked(format!("{name} has no valid {path}"));
             }
             // On a new node, the kubelet would run whatever that file has by then.
             if let Some(path) = &node.summary.encryption_file
                 && below(path, &format!("{}/manifests", paths::DIR)).is_some()
             {
                 let why = format!("{name} has its encryption configuration among the static pods");
-                return Verdict::Blocked(why);
+                return CaptureVerdict::Blocked(why);
             }
         }
         // During an upgrade or a key rotation, Quorate cannot tell which node is right. This also
         // keeps one compromised node among several from replacing the keys in the state.
         for (name, node) in api_servers() {
             if let Some(what) = reference.differences(&node.summary) {
-                return Verdict::Blocked(format!("{reference_name} and {name} differ in {what}"));
+                return CaptureVerdict::Blocked(format!(
+                    "{reference_name} and {name} differ in {what}"
+                ));
             }
         }
         let uncaptured = match captured {
             Some(captured) => reference.differences(captured),
             None => Some("all keys and settings".to_owned()),
         };
-        let Some(uncaptured) = uncaptured else { return Verdict::Captured };
+        let Some(uncaptured) = uncaptured else { return CaptureVerdict::Captured };
         // Keys and settings are sealed together, because a rebuild needs both.
         if reference.settings.is_none() {
-            return Verdict::Blocked("no API server returns kubeadm's configuration".into());
+            return CaptureVerdict::Blocked("no API server returns kubeadm's configuration".into());
         }
-        Verdict::Pending(uncaptured, reference.clone())
+        CaptureVerdict::Pending(uncaptured, reference.clone())
     }
 }

@@ -2,22 +2,22 @@
 
 use std::collections::BTreeMap;
 
-use super::effect::Effect;
-use super::health::{NodeSigns, NodeState, Part, Parts};
+use super::effect::SettingsEffect;
+use super::health::{NodePart, NodeSigns, NodeState, Parts};
 use crate::attrs::typed::record;
 use crate::kubeadm::commands::binaries;
-use crate::kubeadm::spec::encryption_config::layout::Layout;
+use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 
 record! {
     /// What a node has that the configuration does not declare, and the versions that it has
     /// finished upgrading to. A worker has only `kubelet_version` and `cgroup_driver`.
     /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
     /// `listeners` has the address and port of each component, by name.
-    pub(crate) struct Running {
+    pub(crate) struct RunningNode {
         version: Option<String>,
         kubelet_version: Option<String>,
         encryption_file: Option<String>,
-        encryption_keys: Option<Layout>,
+        encryption_keys: Option<KeyLayout>,
         cgroup_driver: Option<String>,
         expire_at: Option<i64>,
         listeners: BTreeMap<String, String>,
@@ -37,38 +37,38 @@ record! {
     /// - `rejection`: kubeadm's error about the configured settings.
     /// - `obstacle`: why kubeadm must not regenerate its files.
     /// - `effect`: what would keep the settings from taking effect.
-    pub(crate) struct Condition {
+    pub(crate) struct NodeCondition {
         is_unready: bool,
         excused: Vec<String>,
         is_stopped: bool,
         lacks_ca_key: bool,
         unfinished: Vec<String>,
-        upgrade: Progress,
-        installed: Option<binaries::Digests>,
+        upgrade: UpgradeProgress,
+        installed: Option<binaries::FileDigests>,
         rejection: Option<String>,
         obstacle: Option<String>,
-        effect: Effect,
+        effect: SettingsEffect,
     }
 }
 
-impl Condition {
+impl NodeCondition {
     /// A node on which a refresh has found nothing.
-    pub const HEALTHY: Condition = Condition {
+    pub const HEALTHY: NodeCondition = NodeCondition {
         is_unready: false,
         excused: Vec::new(),
         is_stopped: false,
         lacks_ca_key: false,
         unfinished: Vec::new(),
-        upgrade: Progress::NONE,
+        upgrade: UpgradeProgress::NONE,
         installed: None,
         rejection: None,
         obstacle: None,
-        effect: Effect::FULL,
+        effect: SettingsEffect::FULL,
     };
 
     /// Returns the parts of its health that are not known to work.
     pub fn failing(&self) -> Parts {
-        self.excused.iter().filter_map(|name| Part::named(name)).collect()
+        self.excused.iter().filter_map(|name| NodePart::named(name)).collect()
     }
 
     pub fn state(&self, is_set_up: bool) -> NodeState {
@@ -85,8 +85,8 @@ impl Condition {
 }
 
 record! {
-    /// What a refresh has found out about an upgrade. See [`crate::kubeadm::resource::node_config::versions::NodeVersions`].
-    pub(crate) struct Progress {
+    /// What a refresh has found out about an upgrade.  `NodeVersions` describes the fields.
+    pub(crate) struct UpgradeProgress {
         config_map: Option<String>,
         addons: Option<String>,
         is_unfinished: bool,
@@ -94,9 +94,9 @@ record! {
     }
 }
 
-impl Progress {
+impl UpgradeProgress {
     /// Nothing points to an upgrade.
-    pub const NONE: Progress = Progress {
+    pub const NONE: UpgradeProgress = UpgradeProgress {
         config_map: None,
         addons: None,
         is_unfinished: false,

@@ -9,8 +9,8 @@ use std::net::IpAddr;
 
 use quorate_engine::world::EffectRequirement;
 
-use super::condition::Condition;
-use super::effect::Effect;
+use super::condition::NodeCondition;
+use super::effect::SettingsEffect;
 use super::reading::{Documents, KUBELET, Reading, ReadingRequest, Versions};
 use crate::kube_formats::encryption;
 use crate::kube_formats::fields::{self, Fields};
@@ -31,16 +31,16 @@ const DETECTED: [&str; 2] = ["cgroupDriver", "resolvConf"];
 
 /// What undoes each change, by the part of the node: a program, the path of a declared file,
 /// [`CONFIG_MAPS`] or [`SERVING_CERTIFICATE`].
-pub(crate) type Drift = BTreeMap<String, Vec<String>>;
+pub(crate) type NodeDrift = BTreeMap<String, Vec<String>>;
 
 /// Returns the drift that a plan can repair, and the condition of the node.
 /// If the node cannot be compared or safely repaired, the drift is empty and `obstacle` has the
 /// reason. A plan then warns, and refuses new settings for the node.
-pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Condition) {
+pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (NodeDrift, NodeCondition) {
     let is_control_plane = request.address.is_some();
     let has_api_server = reading.version.is_some();
     let rejection = reading.generated.as_ref().and_then(|generated| generated.wanted.clone().err());
-    let mut condition = Condition {
+    let mut condition = NodeCondition {
         is_unready: has_api_server && !reading.is_ready,
         excused: reading.excused.iter().map(|part| part.name().to_owned()).collect(),
         is_stopped: reading.is_set_up && is_control_plane && !has_api_server,
@@ -50,19 +50,19 @@ pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
         installed: Some(reading.installed.clone()),
         rejection,
         obstacle: None,
-        effect: Effect::FULL,
+        effect: SettingsEffect::FULL,
     };
-    let Some(declared) = &request.settings else { return (Drift::new(), condition) };
-    condition.effect = Effect::found_in(reading, &declared.wanted);
+    let Some(declared) = &request.settings else { return (NodeDrift::new(), condition) };
+    condition.effect = SettingsEffect::found_in(reading, &declared.wanted);
     if !reading.is_set_up {
-        return (Drift::new(), condition);
+        return (NodeDrift::new(), condition);
     }
-    let comparison = Comparison::of(request, reading, declared);
+    let comparison = DriftComparison::of(request, reading, declared);
     match comparison.and_then(|comparison| comparison.drift()) {
         Ok(drift) => (drift, condition),
         Err(obstacle) => {
             condition.obstacle = Some(obstacle);
-            (Drift::new(), condition)
+            (NodeDrift::new(), condition)
         }
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (Drift, Conditi
 pub(crate) fn undeclared_alt_names(request: &ReadingRequest, reading: &Reading) -> Vec<String> {
     let Some(declared) = &request.settings else { return Vec::new() };
     let Some(address) = &request.address else { return Vec::new() };
-    let Ok(comparison) = Comparison::of(request, reading, declared) else { return Vec::new() };
+    let Ok(comparison) = DriftComparison::of(request, reading, declared) else { return Vec::new() };
     let wanted = comparison.alt_names(address, &declared.wanted, comparison.generated.wanted);
     comparison.found_alt_names().difference(&wanted).cloned().collect()
 }
@@ -100,20 +100,20 @@ pub(crate) fn why_not_generated(reading: &Reading) -> String {
         .to_owned()
 }
 
-struct Comparison<'a> {
+struct DriftComparison<'a> {
     request: &'a ReadingRequest,
     reading: &'a Reading,
     declared: &'a Versions<Declared>,
     generated: Versions<&'a Documents>,
 }
 
-impl<'a> Comparison<'a> {
+impl<'a> DriftComparison<'a> {
     /// Fails with the reason, and what to do about it, if the node cannot be compared.
     fn of(
         request: &'a ReadingRequest,
         reading: &'a Reading,
         declared: &'a Versions<Declared>,
-    ) -> Result<Comparison<'a>, String> {
+    ) -> Result<DriftComparison<'a>, String> {
         // A restore or the operator has stopped it on purpose.
         if request.address.is_some() && reading.version.is_none() {
             return Err("it has no manifest for its API server. Finish the restore that has \
@@ -126,15 +126,15 @@ impl<'a> Comparison<'a> {
         };
         // An upgrade can make recorded settings invalid. The configuration has corrected them.
         let recorded = generated.recorded.as_ref().unwrap_or(wanted);
-        Ok(Comparison { request, reading, declared, generated: Versions { recorded, wanted } })
+        Ok(DriftComparison { request, reading, declared, generated: Versions { recorded, wanted } })
     }
 
     /// Fails with the reason, and what to do about it, if regenerating the files is not safe.
     ///
     /// A repair has kubeadm write the files anew from the declared settings. That could switch to
     /// an encryption file that lacks the keys of stored Secrets.
-    fn drift(&self) -> Result<Drift, String> {
-        let mut drift = Drift::new();
+    fn drift(&self) -> Result<NodeDrift, String> {
+        let mut drift = NodeDrift::new();
         let kubelet = &self.reading.documents.kubelet;
         if kubelet.is_empty() {
             drift.insert(KUBELET.to_owned(), vec!["write its missing configuration".to_owned()]);
@@ -160,7 +160,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Adds the programs whose files are right, but whose processes do not have them.
-    fn add_outdated(&self, drift: &mut Drift) {
+    fn add_outdated(&self, drift: &mut NodeDrift) {
         for outdated in &self.reading.outdated {
             // The plan restarts it anyway, to finish an interrupted change.
             if self.reading.unfinished.programs.contains(&outdated.program) {
@@ -173,7 +173,7 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    fn is_repaired_by_restart(&self, requirement: &EffectRequirement, drift: &Drift) -> bool {
+    fn is_repaired_by_restart(&self, requirement: &EffectRequirement, drift: &NodeDrift) -> bool {
         match requirement {
             EffectRequirement::Arguments { .. } => true,
             // The repair of that file includes the restart.
@@ -197,7 +197,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Removes the differences that an upgrade has caused, and that the rest of it settles.
-    fn leave_to_upgrade(&self, drift: &mut Drift) {
+    fn leave_to_upgrade(&self, drift: &mut NodeDrift) {
         let progress = self.reading.progress();
         if progress.is_unfinished {
             drift.clear();
@@ -350,8 +350,8 @@ impl<'a> Comparison<'a> {
         changes
     }
 
-    fn in_files(&self) -> Drift {
-        let mut drift = Drift::new();
+    fn in_files(&self) -> NodeDrift {
+        let mut drift = NodeDrift::new();
         for (path, recorded) in &self.declared.recorded.files {
             // A file that is no longer declared is removed in any case.
             let Some(wanted) = self.declared.wanted.files.get(path) else { continue };

@@ -20,7 +20,7 @@ record! {
     /// - `unmounted_audit_log`: the path of an audit log that would not reach the host.
     /// - `overridden`: why the kubelet would ignore a setting, by its field.
     /// - `other_pods`: see [`OtherPods`].
-    pub(crate) struct Effect {
+    pub(crate) struct SettingsEffect {
         unusable_paths: Vec<String>,
         unmounted_audit_log: Option<String>,
         overridden: BTreeMap<String, String>,
@@ -28,9 +28,9 @@ record! {
     }
 }
 
-impl Effect {
+impl SettingsEffect {
     /// Nothing keeps a setting from taking effect.
-    pub const FULL: Effect = Effect {
+    pub const FULL: SettingsEffect = SettingsEffect {
         unusable_paths: Vec::new(),
         unmounted_audit_log: None,
         overridden: BTreeMap::new(),
@@ -38,11 +38,11 @@ impl Effect {
     };
 
     /// Judges the manifests that the node's kubeadm has generated from the `wanted` settings.
-    pub fn found_in(reading: &Reading, wanted: &Declared) -> Effect {
-        let mut effect = Effect {
+    pub fn found_in(reading: &Reading, wanted: &Declared) -> SettingsEffect {
+        let mut effect = SettingsEffect {
             overridden: reading.overridden.clone(),
             other_pods: reading.other_pods.clone(),
-            ..Effect::FULL
+            ..SettingsEffect::FULL
         };
         let Some(next) = reading.next_documents() else { return effect };
         effect.unusable_paths = unusable_paths(next);

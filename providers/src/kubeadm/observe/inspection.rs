@@ -10,16 +10,16 @@ use crate::kube_formats::kubeadm_config::Settings;
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
-use crate::kubeadm::spec::encryption_config::layout::Layout;
+use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 
 /// What a node has, and what its kubeadm generates from some settings.
-pub(crate) struct Inspection {
+pub(crate) struct NodeInspection {
     request: ReadingRequest,
     reading: Reading,
     generated: Documents,
 }
 
-impl Inspection {
+impl NodeInspection {
     /// Reads the node `name`. A worker has no `address`.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Inspection {
         name: &str,
         address: Option<&str>,
         declared: &Declared,
-    ) -> Result<Inspection, String> {
+    ) -> Result<NodeInspection, String> {
         let request = || ReadingRequest {
             name: name.to_owned(),
             address: address.map(str::to_owned),
@@ -48,7 +48,7 @@ impl Inspection {
         let generated = generated.wanted.clone();
         let generated =
             generated.map_err(|why| format!("its kubeadm rejects the settings: {why}"))?;
-        Ok(Inspection { request: request(), reading, generated })
+        Ok(NodeInspection { request: request(), reading, generated })
     }
 
     /// Returns kubeadm's ConfigMaps, if the node's API server has returned them.
@@ -57,7 +57,7 @@ impl Inspection {
     }
 
     /// Returns the keys of the node's API server, if it has an encryption configuration.
-    pub fn encryption_keys(&self) -> Option<&Layout> {
+    pub fn encryption_keys(&self) -> Option<&KeyLayout> {
         self.reading.encryption_keys()
     }
 

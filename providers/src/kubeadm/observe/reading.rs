@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::addons;
-use super::condition::{Progress, Running};
-use super::health::{self, Parts, Purpose, Readiness, UnfinishedChanges, probes};
+use super::condition::{RunningNode, UpgradeProgress};
+use super::health::{self, PartReadiness, Parts, Purpose, UnfinishedChanges, probes};
 use super::in_effect::{self, Expected, Outdated};
 use super::other_pods::{self, OtherPods};
 use crate::kube_formats::container::Container;
@@ -23,13 +23,13 @@ use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::kubeadm::api::client;
 use crate::kubeadm::api::request::NodeRequest;
-use crate::kubeadm::commands::binaries::{self, Digests};
+use crate::kubeadm::commands::binaries::{self, FileDigests};
 use crate::kubeadm::commands::programs::{Programs, ask};
 use crate::kubeadm::encryption::installed;
 use crate::kubeadm::spec::certificates::{self, Renewal};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, Inherited};
-use crate::kubeadm::spec::encryption_config::layout::Layout;
+use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::CA_KEY;
 use crate::kubeadm::spec::paths::{INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
 use crate::kubeadm::spec::version::{self, release_of, reported_version};
@@ -85,14 +85,14 @@ pub(crate) struct Reading {
     /// The version of kubeadm's add-ons.
     addons: Option<String>,
     pub encryption: Option<encryption::Mount>,
-    encryption_keys: Option<Layout>,
+    encryption_keys: Option<KeyLayout>,
     pub documents: Documents,
     /// The ConfigMaps, if its API server returns them.
     pub config_maps: Option<Settings>,
     /// The SHA-256 of the declared files that exist, by path.
     pub files: BTreeMap<String, String>,
     /// The same for the [`binaries::installed_files`].
-    pub installed: Digests,
+    pub installed: FileDigests,
     /// The alternative names in the API server's certificate, such as `DNS:kubernetes`.
     pub alt_names: Vec<String>,
     expire_at: Option<i64>,
@@ -148,7 +148,7 @@ impl ReadingRequest {
                 addons_version(caller, &settings.wanted, &reading),
             )?;
             reading.is_ready =
-                reading.version.is_some() && health.api_server == Some(Readiness::Ready);
+                reading.version.is_some() && health.api_server == Some(PartReadiness::Ready);
             reading.excused = health.excused();
             reading = Reading { generated, files, config_maps, addons, ..reading };
             if reading.is_set_up {
@@ -277,7 +277,7 @@ impl Reading {
     }
 
     /// Returns `None` unless the host is a node.
-    pub fn running(&self) -> Option<Running> {
+    pub fn running(&self) -> Option<RunningNode> {
         if !self.is_set_up {
             return None;
         }
@@ -288,7 +288,7 @@ impl Reading {
                 listeners.insert(component.name().to_owned(), listener);
             }
         }
-        Some(Running {
+        Some(RunningNode {
             version: self.version.clone(),
             kubelet_version: self.kubelet_version.clone(),
             encryption_file: self.encryption.as_ref().map(|mount| mount.path.clone()),
@@ -300,7 +300,7 @@ impl Reading {
     }
 
     /// Like [`Reading::running`], with the `recorded` values of what could not be read.
-    pub fn running_since(&self, recorded: Option<Running>) -> Option<Running> {
+    pub fn running_since(&self, recorded: Option<RunningNode>) -> Option<RunningNode> {
         let mut running = self.running()?;
         let Some(recorded) = recorded else { return Some(running) };
         running.kubelet_version = running.kubelet_version.or(recorded.kubelet_version);
@@ -312,7 +312,7 @@ impl Reading {
         Some(running)
     }
 
-    pub fn encryption_keys(&self) -> Option<&Layout> {
+    pub fn encryption_keys(&self) -> Option<&KeyLayout> {
         self.encryption_keys.as_ref()
     }
 
@@ -322,8 +322,8 @@ impl Reading {
     }
 
     /// Returns how far an upgrade has come.
-    pub fn progress(&self) -> Progress {
-        Progress {
+    pub fn progress(&self) -> UpgradeProgress {
+        UpgradeProgress {
             config_map: self.config_maps.as_ref().and_then(Settings::version).map(str::to_owned),
             addons: self.addons.clone(),
             is_unfinished: self.unfinished.components_from.is_some(),
@@ -482,7 +482,7 @@ async fn digests(
     digests_of(caller, paths.cloned().collect()).await
 }
 
-async fn digests_of(caller: &Caller, paths: Vec<String>) -> Result<Digests, WorldError> {
+async fn digests_of(caller: &Caller, paths: Vec<String>) -> Result<FileDigests, WorldError> {
     let replies = ask(caller, paths.iter().map(|path| metadata(path)).collect()).await?;
     let mut digests = BTreeMap::new();
     for (path, reply) in paths.into_iter().zip(replies) {

@@ -36,20 +36,20 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 /// What is about to stop on a node.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Stop {
+pub struct NodeStop {
     pub(crate) programs: Programs,
     pub(crate) is_reboot: bool,
     /// What changes before the programs start again.
-    pub(crate) change: Option<Change>,
+    pub(crate) change: Option<NextStart>,
 }
 
-impl NodeRequest for Stop {
+impl NodeRequest for NodeStop {
     const NAME: &str = "Startup";
 }
 
 /// The part of a node's change that decides whether its programs start.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Change {
+pub(crate) struct NextStart {
     /// The node with its next settings.
     pub node: ReadingRequest,
     pub regenerated: BTreeSet<Component>,
@@ -57,7 +57,7 @@ pub(crate) struct Change {
     pub removed: BTreeSet<String>,
 }
 
-impl Change {
+impl NextStart {
     fn installs_keys(&self) -> bool {
         self.node.managed_encryption_file().is_some_and(|path| self.written.contains(&path))
     }
@@ -65,34 +65,34 @@ impl Change {
 
 /// The obstacles of the programs that run on a node.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub struct Unstartable {
+pub struct UnstartableProgram {
     /// By the name of the program.
     obstacles: BTreeMap<String, Vec<Obstacle>>,
     /// What the API server would start with, but must not.
     keys: Option<Hazard>,
 }
 
-impl Stop {
+impl NodeStop {
     /// A restart of the control plane components.
-    pub fn components() -> Stop {
-        Stop::of(Programs::components())
+    pub fn components() -> NodeStop {
+        NodeStop::of(Programs::components())
     }
 
     /// A restart of the kubelet, which leaves the pods running.
-    pub fn kubelet() -> Stop {
-        Stop::of(Programs::kubelet())
+    pub fn kubelet() -> NodeStop {
+        NodeStop::of(Programs::kubelet())
     }
 
     /// A reboot.
-    pub fn machine() -> Stop {
-        Stop { is_reboot: true, ..Stop::of(Programs::all()) }
+    pub fn machine() -> NodeStop {
+        NodeStop { is_reboot: true, ..NodeStop::of(Programs::all()) }
     }
 
-    pub(crate) fn of(programs: Programs) -> Stop {
-        Stop { programs, ..Stop::default() }
+    pub(crate) fn of(programs: Programs) -> NodeStop {
+        NodeStop { programs, ..NodeStop::default() }
     }
 
-    /// Returns the query whose reply [`Unstartable::of`] decodes.
+    /// Returns the query whose reply [`UnstartableProgram::of`] decodes.
     pub fn ask(self, host: &Host) -> Ask {
         request::ask(host, &self)
     }
@@ -121,7 +121,7 @@ impl Stop {
             let own = self.needs_of_component(component, containers.get(&component));
             needs.extend(own.into_iter().map(|need| (component.name().to_owned(), need)));
         }
-        let mut found = Unstartable::default();
+        let mut found = UnstartableProgram::default();
         if let Some(change) = &self.change {
             for path in &change.written {
                 needs.retain(|(_, need)| !is_about(&need.requirement, path));
@@ -135,7 +135,7 @@ impl Stop {
             found.obstacles.entry(program).or_default().push(Obstacle { need, reason });
         }
         // The plan has checked the keys that the change installs.
-        let installs_keys = self.change.as_ref().is_some_and(Change::installs_keys);
+        let installs_keys = self.change.as_ref().is_some_and(NextStart::installs_keys);
         if running.components.contains(&Component::ApiServer) && !installs_keys {
             found.keys = Hazard::find(caller).await?;
         }
@@ -238,10 +238,10 @@ fn repairs(op: &Op, requirement: &StartRequirement) -> bool {
     }
 }
 
-impl Unstartable {
-    /// Decodes the reply to [`Stop::ask`]. Evidence that cannot be read is no obstacle.
-    pub fn of(reply: Option<&Reply>) -> Unstartable {
-        let Some(Reply::Message(bytes)) = reply else { return Unstartable::default() };
+impl UnstartableProgram {
+    /// Decodes the reply to [`NodeStop::ask`]. Evidence that cannot be read is no obstacle.
+    pub fn of(reply: Option<&Reply>) -> UnstartableProgram {
+        let Some(Reply::Message(bytes)) = reply else { return UnstartableProgram::default() };
         serde_json::from_slice(bytes).unwrap_or_default()
     }
 
@@ -258,7 +258,7 @@ impl Unstartable {
     }
 
     /// Drops the obstacles that these operations on the host may remove.
-    pub fn except_repaired_by(mut self, ops: &[&Op]) -> Unstartable {
+    pub fn except_repaired_by(mut self, ops: &[&Op]) -> UnstartableProgram {
         for obstacles in self.obstacles.values_mut() {
             obstacles
                 .retain(|obstacle| !ops.iter().any(|op| repairs(op, &obstacle.need.requirement)));
@@ -293,15 +293,15 @@ impl Unstartable {
 pub async fn check(
     look: &dyn Look,
     host: &Host,
-    stop: Stop,
+    stop: NodeStop,
 ) -> Result<Option<Diagnostic>, WorldError> {
     let replies = look.ask(host, vec![stop.ask(host).query]).await?;
-    Ok(Unstartable::of(replies.first()).describe(host))
+    Ok(UnstartableProgram::of(replies.first()).describe(host))
 }
 
 /// Returns the step that fails if a program that would stop could not start again. No rollback may
 /// cover it, because that would restart the program too.
-pub fn gate(host: &Host, stop: Stop) -> Step {
+pub fn gate(host: &Host, stop: NodeStop) -> Step {
     let what = format!("{} could start again", stop.programs.describe());
     let asks = vec![stop.ask(host)];
     let condition = CONDITION.into();
@@ -322,7 +322,7 @@ pub fn query_of_gate(step: &Step) -> Option<&Ask> {
 /// Evaluates a [`gate`]. Returns `None` for any other step.
 pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let host = &query_of_gate(step)?.host;
-    let Some(error) = Unstartable::of(replies.first()).describe(host) else {
+    let Some(error) = UnstartableProgram::of(replies.first()).describe(host) else {
         return Some(WaitStatus::Met);
     };
     let failed = WaitStatus::Failed(format!("it was not stopped.\n{}", error.detail));

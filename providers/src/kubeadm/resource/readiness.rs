@@ -33,13 +33,13 @@ const LIMIT: Duration = Duration::from_secs(60);
 #[derive(Serialize, Deserialize)]
 pub struct NewNode {
     is_control_plane: bool,
-    binaries: Binaries,
-    waived: Vec<Check>,
+    binaries: BinarySource,
+    waived: Vec<WaivableCheck>,
 }
 
 /// Who installs kubeadm, kubelet and kubectl.
 #[derive(Serialize, Deserialize)]
-enum Binaries {
+enum BinarySource {
     /// The steps before the gate install this version.
     Quorate(String),
     /// The operator does. kubeadm must have the minor version of the cluster, if that is given.
@@ -48,7 +48,7 @@ enum Binaries {
 
 /// A check that the settings of a cluster can waive.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-enum Check {
+enum WaivableCheck {
     Runtime,
     Swap,
     CgroupsOfKubelet,
@@ -73,7 +73,7 @@ impl Provided {
 
     /// Returns what the objects of a plan do on the `host` of a `node`.
     pub fn by_plan(objects: &[Proposed<'_>], node: &NewNode, host: &Host) -> Provided {
-        let binaries = matches!(node.binaries, Binaries::Quorate(_));
+        let binaries = matches!(node.binaries, BinarySource::Quorate(_));
         let mut provided = Provided { binaries, ..Provided::NOTHING };
         let address = Some(host.address());
         for object in objects.iter().filter(|object| prepares_node(&object.addr.block.kind)) {
@@ -132,7 +132,7 @@ impl NodeFacts {
 impl NewNode {
     /// Returns a control plane node with the default settings.
     pub fn with_defaults() -> NewNode {
-        let binaries = Binaries::Operator { cluster_version: None };
+        let binaries = BinarySource::Operator { cluster_version: None };
         NewNode { is_control_plane: true, binaries, waived: Vec::new() }
     }
 
@@ -145,10 +145,10 @@ impl NewNode {
         let nodes = ControlPlaneAttrs::of(cluster).nodes().unwrap_or_default();
         let is_control_plane = nodes.contains_key(name);
         let binaries = match ControlPlaneAttrs::of(cluster).kubernetes_version() {
-            Some(version) => Binaries::Quorate(version),
-            None if is_control_plane => Binaries::Operator { cluster_version },
+            Some(version) => BinarySource::Quorate(version),
+            None if is_control_plane => BinarySource::Operator { cluster_version },
             // A worker may be older than the control plane.
-            None => Binaries::Operator { cluster_version: None },
+            None => BinarySource::Operator { cluster_version: None },
         };
         let options = Options::read(cluster)?;
         let kubelet = Declared::known(cluster)?.kubelet_fields();
@@ -156,16 +156,19 @@ impl NewNode {
         let mut addresses = nodes.values().filter_map(|node| node.address.as_ref());
         let waivers = [
             // The runtime may be one that Quorate does not detect.
-            (Check::Runtime, Options::of(cluster).cri_socket().is_some()),
-            (Check::Swap, is_off("failSwapOn")),
-            (Check::CgroupsOfKubelet, is_off("failCgroupV1")),
+            (WaivableCheck::Runtime, Options::of(cluster).cri_socket().is_some()),
+            (WaivableCheck::Swap, is_off("failSwapOn")),
+            (WaivableCheck::CgroupsOfKubelet, is_off("failCgroupV1")),
             // kubeadm does not read that setting (k8s.io/system-validators: `CgroupsValidator`).
-            (Check::CgroupsOfKubeadm, options.ignores("SystemVerification")),
-            (Check::Forwarding, options.ignores("FileContent--proc-sys-net-ipv4-ip_forward")),
+            (WaivableCheck::CgroupsOfKubeadm, options.ignores("SystemVerification")),
+            (
+                WaivableCheck::Forwarding,
+                options.ignores("FileContent--proc-sys-net-ipv4-ip_forward"),
+            ),
             // Whether kubeadm needs it with IPv6 depends on its version and on the subnets.
-            (Check::Forwarding, addresses.any(|address| address.contains(':'))),
-            (Check::Port, options.ignores("Port-6443")),
-            (Check::EtcdVersion, options.ignores("ExternalEtcdVersion")),
+            (WaivableCheck::Forwarding, addresses.any(|address| address.contains(':'))),
+            (WaivableCheck::Port, options.ignores("Port-6443")),
+            (WaivableCheck::EtcdVersion, options.ignores("ExternalEtcdVersion")),
         ];
         let waived = waivers.into_iter().filter(|(_, is_waived)| *is_waived);
         Ok(NewNode { is_control_plane, binaries, waived: waived.map(|(check, _)| check).collect() })
@@ -217,22 +220,22 @@ impl NewNode {
         found: &NodeFacts,
         provided: Provided,
     ) -> Option<KubernetesVersion> {
-        if !self.is_control_plane || !self.needs(Check::EtcdVersion) {
+        if !self.is_control_plane || !self.needs(WaivableCheck::EtcdVersion) {
             return None;
         }
         self.version(found.facts.kubeadm_version.clone(), provided)
     }
 
-    fn needs(&self, check: Check) -> bool {
+    fn needs(&self, check: WaivableCheck) -> bool {
         !self.waived.contains(&check)
     }
 
     /// Returns the version that a binary will have, given the one that is `installed`.
     fn version(&self, installed: Option<String>, provided: Provided) -> Option<KubernetesVersion> {
         match &self.binaries {
-            Binaries::Quorate(version) => release_of(version).ok(),
-            Binaries::Operator { .. } if provided.binaries => None,
-            Binaries::Operator { .. } => release_of(&installed?).ok(),
+            BinarySource::Quorate(version) => release_of(version).ok(),
+            BinarySource::Operator { .. } if provided.binaries => None,
+            BinarySource::Operator { .. } => release_of(&installed?).ok(),
         }
     }
 
@@ -244,18 +247,18 @@ impl NewNode {
             problems.extend(self.missing_binaries(found));
             problems.extend(self.other_kubeadm(facts));
         }
-        if !provided.runtime && self.needs(Check::Runtime) {
+        if !provided.runtime && self.needs(WaivableCheck::Runtime) {
             problems.extend(runtime_problem(facts));
             problems.extend(kubelet.and_then(|kubelet| outdated_runtime(facts, kubelet)));
         }
-        if !provided.kernel && self.needs(Check::Swap) {
+        if !provided.kernel && self.needs(WaivableCheck::Swap) {
             problems.extend(swap_problem(facts));
         }
         problems.extend(kubelet.and_then(|kubelet| self.cgroup_v1(facts, kubelet)));
-        if !provided.kernel && self.needs(Check::Forwarding) {
+        if !provided.kernel && self.needs(WaivableCheck::Forwarding) {
             problems.extend(no_forwarding(found));
         }
-        if self.is_control_plane && self.needs(Check::Port) {
+        if self.is_control_plane && self.needs(WaivableCheck::Port) {
             let socket = SocketAddr::from((Ipv4Addr::UNSPECIFIED, API_SERVER_PORT));
             problems.extend(port_conflict(facts, socket, None));
         }
@@ -278,8 +281,8 @@ impl NewNode {
             return None;
         }
         let remediation = match self.binaries {
-            Binaries::Quorate(_) => "check that root can run the files in /usr/local/bin",
-            Binaries::Operator { .. } => {
+            BinarySource::Quorate(_) => "check that root can run the files in /usr/local/bin",
+            BinarySource::Operator { .. } => {
                 "set `kubernetes_version`, or install that from pkgs.k8s.io"
             }
         };
@@ -289,7 +292,7 @@ impl NewNode {
     /// The kubeadm of another minor version could fail after the keys are written, or generate
     /// manifests for the wrong version.
     fn other_kubeadm(&self, facts: &Facts) -> Option<String> {
-        let Binaries::Operator { cluster_version: Some(version) } = &self.binaries else {
+        let BinarySource::Operator { cluster_version: Some(version) } = &self.binaries else {
             return None;
         };
         let installed = facts.kubeadm_version.as_ref()?;
@@ -306,7 +309,7 @@ impl NewNode {
     /// Returns what would keep another version of the `kubelet` from starting on a running node.
     pub(crate) fn obstacles_to(&self, facts: &Facts, kubelet: KubernetesVersion) -> Vec<String> {
         let mut problems = Vec::new();
-        if self.needs(Check::Runtime) {
+        if self.needs(WaivableCheck::Runtime) {
             problems.extend(outdated_runtime(facts, kubelet));
         }
         problems.extend(self.cgroup_v1(facts, kubelet));
@@ -318,13 +321,13 @@ impl NewNode {
         if !is_unsupported {
             return None;
         }
-        if self.needs(Check::CgroupsOfKubelet) {
+        if self.needs(WaivableCheck::CgroupsOfKubelet) {
             return Some(format!(
                 "the host uses cgroup v1, so kubelet {kubelet} will not start: boot with \
                  systemd.unified_cgroup_hierarchy=1"
             ));
         }
-        if self.needs(Check::CgroupsOfKubeadm) {
+        if self.needs(WaivableCheck::CgroupsOfKubeadm) {
             return Some(
                 "the host uses cgroup v1, which kubeadm refuses even with `failCgroupV1 = false`: \
                  add \"SystemVerification\" to `ignore_preflight_errors`"

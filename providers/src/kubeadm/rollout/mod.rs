@@ -23,8 +23,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use self::existing_nodes::{ExistingNodes, Transition};
-use self::survey::{Nodes, Survey};
-use self::turns::Rollout;
+use self::survey::{NodeSurvey, Nodes};
+use self::turns::KubernetesRollout;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
@@ -52,7 +52,7 @@ impl Machines for RollingMachines {
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
         let clusters = clusters(plan);
         let existing = existing_nodes(plan);
-        let mut planner = Planner {
+        let mut planner = RolloutPlanner {
             plan,
             clusters: &clusters,
             existing: &existing,
@@ -88,7 +88,7 @@ impl Machines for RollingMachines {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut surveys = BTreeMap::new();
         for (name, SurveyRequest { cluster, selected, .. }) in requests {
-            surveys.insert(name, Survey::take(look, &cluster, &selected).await);
+            surveys.insert(name, NodeSurvey::take(look, &cluster, &selected).await);
         }
         json!(surveys)
     }
@@ -97,7 +97,7 @@ impl Machines for RollingMachines {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut failures = Vec::new();
         for (name, request) in requests.iter().filter(|(_, request)| !request.expects_restarts) {
-            if let Ok(survey) = Survey::deserialize(&survey[name]) {
+            if let Ok(survey) = NodeSurvey::deserialize(&survey[name]) {
                 failures.extend(survey.later_failures(look, &request.cluster).await);
             }
         }
@@ -111,7 +111,7 @@ impl Machines for RollingMachines {
 
 /// The order of the kinds of turns.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Rank {
+enum TurnKind {
     /// The components need a runtime that works.
     Service(Precedence),
     /// New members and CAs of etcd. The changes of the nodes' own settings refer to them.
@@ -126,29 +126,29 @@ enum Rank {
     Removal,
 }
 
-struct Planner<'a> {
+struct RolloutPlanner<'a> {
     plan: &'a PlannedChanges<'a>,
-    clusters: &'a [Rollout],
+    clusters: &'a [KubernetesRollout],
     existing: &'a ExistingNodes,
     /// The hosts whose kubelet runs an etcd member.
     static_pod_hosts: Vec<Host>,
-    turns: Vec<(Rank, MachineTurn)>,
+    turns: Vec<(TurnKind, MachineTurn)>,
     /// By the name of the cluster.
     requests: BTreeMap<String, SurveyRequest>,
     result: MachineRollout,
 }
 
-impl<'a> Planner<'a> {
+impl<'a> RolloutPlanner<'a> {
     /// Returns the node on a machine, with its cluster.
-    fn node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+    fn node_on(&self, host: &Host) -> Option<(&'a KubernetesRollout, &'a NodeHost)> {
         self.clusters.iter().find_map(|rollout| {
             let mut nodes = rollout.cluster.nodes.iter();
             Some((rollout, nodes.find(|node| node.host.address() == host.address())?))
         })
     }
 
-    /// Like [`Planner::node_on`], but only for a node that can be expected to work.
-    fn running_node_on(&self, host: &Host) -> Option<(&'a Rollout, &'a NodeHost)> {
+    /// Like [`RolloutPlanner::node_on`], but only for a node that can be expected to work.
+    fn running_node_on(&self, host: &Host) -> Option<(&'a KubernetesRollout, &'a NodeHost)> {
         // A restore stops Kubernetes, and must not wait for it.
         if self.plan.is_part_of_restore {
             return None;
@@ -182,7 +182,11 @@ impl<'a> Planner<'a> {
         self.static_pod_hosts.iter().any(|other| other.address() == host.address())
     }
 
-    fn request_survey(&mut self, Rollout { cluster, .. }: &Rollout, node: &NodeHost) {
+    fn request_survey(
+        &mut self,
+        KubernetesRollout { cluster, .. }: &KubernetesRollout,
+        node: &NodeHost,
+    ) {
         let plan = self.plan;
         let new = || SurveyRequest {
             cluster: cluster.clone(),
@@ -201,9 +205,9 @@ impl<'a> Planner<'a> {
     fn reconfigure_nodes(&mut self, object: &ObjectChange<'_>) {
         let Some((job, planned)) = object.apply else { return };
         if let Some(rank) = planned.rollout_rank {
-            self.turns.push((Rank::Settings(rank), MachineTurn::of(job)));
+            self.turns.push((TurnKind::Settings(rank), MachineTurn::of(job)));
         } else if self.restarts_node(&planned.steps) {
-            self.turns.push((Rank::EtcdSettings, MachineTurn::of(job)));
+            self.turns.push((TurnKind::EtcdSettings, MachineTurn::of(job)));
         }
         for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
             self.describe_restarts(object, job, steps);
@@ -216,7 +220,7 @@ impl<'a> Planner<'a> {
         if planned.steps.iter().any(sets_up_node) || !self.restarts_node(&planned.steps) {
             return;
         }
-        self.turns.push((Rank::Registration, MachineTurn::of(job)));
+        self.turns.push((TurnKind::Registration, MachineTurn::of(job)));
         for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
             self.describe_restarts(join, job, steps);
         }
@@ -283,7 +287,7 @@ fn existing_nodes(plan: &PlannedChanges<'_>) -> ExistingNodes {
 }
 
 /// Returns the Kubernetes clusters that the state has, or that the plan begins to manage.
-fn clusters(plan: &PlannedChanges<'_>) -> Vec<Rollout> {
+fn clusters(plan: &PlannedChanges<'_>) -> Vec<KubernetesRollout> {
     let planned = Kubernetes::among(&|kinds| {
         let objects = plan.objects.iter().filter(|object| kinds.contains(&kind(object)));
         objects.filter_map(|object| Some((object.addr.clone(), object.after?.clone()))).collect()
@@ -310,12 +314,12 @@ fn clusters(plan: &PlannedChanges<'_>) -> Vec<Rollout> {
     }
     let rollout = |cluster: Nodes| {
         let joining = joining.remove(&cluster.name).unwrap_or_default();
-        Rollout { joining, ..rollout_of(cluster, plan) }
+        KubernetesRollout { joining, ..rollout_of(cluster, plan) }
     };
     clusters.into_values().map(rollout).collect()
 }
 
-fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> Rollout {
+fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> KubernetesRollout {
     let mut leaving = BTreeSet::new();
     for object in &plan.objects {
         for node in removal::leaving_nodes(object) {
@@ -328,9 +332,10 @@ fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> Rollout {
     }
     let unusable = cluster.nodes.iter().filter(|node| plan.unusable.contains(&node.host));
     cluster.unusable = unusable.map(|node| node.name.clone()).collect();
-    let survey = plan.survey.and_then(|surveys| Survey::deserialize(&surveys[&cluster.name]).ok());
-    let survey = survey.unwrap_or_else(|| Survey::assumed(&cluster));
-    Rollout { leaving, ..Rollout::new(cluster, survey) }
+    let survey =
+        plan.survey.and_then(|surveys| NodeSurvey::deserialize(&surveys[&cluster.name]).ok());
+    let survey = survey.unwrap_or_else(|| NodeSurvey::assumed(&cluster));
+    KubernetesRollout { leaving, ..KubernetesRollout::new(cluster, survey) }
 }
 
 fn static_pod_hosts(plan: &PlannedChanges<'_>) -> Vec<Host> {

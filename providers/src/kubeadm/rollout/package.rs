@@ -10,16 +10,16 @@ use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChang
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::service::until_runtime_serves;
-use super::turns::Rollout;
-use super::{Planner, Rank, kind};
+use super::turns::KubernetesRollout;
+use super::{RolloutPlanner, TurnKind, kind};
 use crate::attrs;
 use crate::host::node_programs::{self, KUBELET};
 use crate::host::unit;
 use crate::kube_formats::version::minor_of;
-use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::turn::guards::NodeWork;
-use crate::kubeadm::turn::order::Attempt;
+use crate::kubeadm::turn::order::NodeAttempt;
 
 /// What the change of a `host_package` replaces.
 #[derive(Default)]
@@ -76,10 +76,10 @@ impl Replaced {
 #[derive(Clone, Copy)]
 pub(super) struct FollowingRestart<'r> {
     pub program: &'r str,
-    pub rank: Rank,
+    pub rank: TurnKind,
 }
 
-impl Planner<'_> {
+impl RolloutPlanner<'_> {
     /// Gives their turns to the packages that no `systemd_service` has taken into its own.
     pub(super) fn replace_remaining_packages(&mut self) {
         for package in self.plan.objects.iter().filter(|object| kind(object) == "host_package") {
@@ -109,10 +109,10 @@ impl Planner<'_> {
             return;
         }
         self.request_survey(rollout, node);
-        let attempt = Attempt::resumed_if(package.is_unfinished);
+        let attempt = NodeAttempt::resumed_if(package.is_unfinished);
         let rank = match following {
             Some(following) => following.rank,
-            None => Rank::Service(rollout.precedence(node, attempt)),
+            None => TurnKind::Service(rollout.precedence(node, attempt)),
         };
         self.turns.push((rank, MachineTurn::of(job)));
         // A kubelet of another minor version must not start before the node is drained.
@@ -148,7 +148,7 @@ impl Planner<'_> {
         for program in programs {
             let restart = unit::unit(host, &format!("{program}.service"), UnitVerb::Restart);
             if program == KUBELET {
-                steps.extend([startup::gate(host, Stop::kubelet()), restart]);
+                steps.extend([startup::gate(host, NodeStop::kubelet()), restart]);
             } else {
                 steps.extend([restart, until_runtime_serves(host, self.cgroup_driver(host))]);
             }
@@ -158,7 +158,7 @@ impl Planner<'_> {
 
     fn check_kubelet_version(
         &self,
-        rollout: &Rollout,
+        rollout: &KubernetesRollout,
         node: &NodeHost,
         replaced: &Replaced,
     ) -> Result<(), Diagnostic> {

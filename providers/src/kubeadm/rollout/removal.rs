@@ -11,8 +11,8 @@ use quorate_engine::provider::machines::{
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Step};
 
-use super::turns::Rollout;
-use super::{Planner, Rank, is_on, kind};
+use super::turns::KubernetesRollout;
+use super::{RolloutPlanner, TurnKind, is_on, kind};
 use crate::host::steps;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::health::NodeState;
@@ -22,7 +22,7 @@ use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::turn::guards::Guards;
-use crate::kubeadm::turn::order::Attempt;
+use crate::kubeadm::turn::order::NodeAttempt;
 
 /// Returns the jobs that run `kubeadm init` or `kubeadm join`, each with its host.
 pub(super) fn setups<'p>(plan: &PlannedChanges<'p>) -> impl Iterator<Item = (Job, &'p Host)> {
@@ -66,9 +66,9 @@ fn lists(cluster: &Value, node: &NodeHost) -> bool {
     ControlPlaneAttrs::of(cluster).nodes().is_some_and(|nodes| nodes.contains_key(&node.name))
 }
 
-impl<'a> Planner<'a> {
+impl<'a> RolloutPlanner<'a> {
     /// Returns `None` for the object of a lost host, which no cluster lists any more.
-    pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a Rollout> {
+    pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a KubernetesRollout> {
         if object.addr.is_on_lost_host() {
             return None;
         }
@@ -88,7 +88,7 @@ impl<'a> Planner<'a> {
         let mut before = Vec::new();
         for node in &nodes {
             self.request_survey(rollout, node);
-            let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            let mut turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
             // A successor joins only after this job, and a lost host cannot be asked.
             let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
             if has_successor || self.removal_of(object, node) == NodeChange::Forget {
@@ -152,14 +152,14 @@ impl<'a> Planner<'a> {
     /// Protects the `job` that removes a node which the state still lists.
     fn remove_listed_node(
         &mut self,
-        rollout: &Rollout,
+        rollout: &KubernetesRollout,
         object: &ObjectChange<'_>,
         job: Job,
         node: &NodeHost,
         change: NodeChange,
     ) {
         self.request_survey(rollout, node);
-        let mut turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+        let mut turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
         let mut finish = Vec::new();
         let is_usable = change != NodeChange::Forget;
         if !is_usable {
@@ -198,7 +198,11 @@ impl<'a> Planner<'a> {
 
     /// Deletes the Node object of a control plane node whose host was lost after an interrupted run
     /// had taken the node off its cluster's list.
-    fn finish_removal_from_lost_host(&mut self, rollout: &Rollout, join: &ObjectChange<'_>) {
+    fn finish_removal_from_lost_host(
+        &mut self,
+        rollout: &KubernetesRollout,
+        join: &ObjectChange<'_>,
+    ) {
         if join.after.is_some() {
             return;
         }
@@ -237,7 +241,7 @@ impl<'a> Planner<'a> {
         // A restore stops Kubernetes, and must not wait for it.
         if !is_name_reused && !self.plan.is_part_of_restore {
             self.request_survey(rollout, node);
-            let turn = rollout.turn(node, MachineAction::Remove, Attempt::First);
+            let turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
             guards = turn.guards;
             finish.extend(self.delete_node(rollout, node));
             self.describe_removal(object, job, turn.disruption);
@@ -250,7 +254,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again.
-    fn delete_node(&mut self, rollout: &Rollout, node: &NodeHost) -> Option<Step> {
+    fn delete_node(&mut self, rollout: &KubernetesRollout, node: &NodeHost) -> Option<Step> {
         let name = &node.name;
         let via = if node.is_control_plane { rollout.staying_via() } else { rollout.via() };
         let successor = rollout.joining.iter().find(|node| node.is_control_plane);
@@ -269,7 +273,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Ends the drain of a node whose removal was killed, and is no longer wanted.
-    fn uncordon_nodes_that_stay(&mut self, rollout: &Rollout, object: &ObjectChange<'_>) {
+    fn uncordon_nodes_that_stay(&mut self, rollout: &KubernetesRollout, object: &ObjectChange<'_>) {
         let Some((job, _)) = object.apply else { return };
         if !object.is_unfinished || self.plan.is_part_of_restore {
             return;
@@ -304,7 +308,8 @@ impl<'a> Planner<'a> {
 
     fn order_removal(&mut self, job: Job, precedes: Vec<Job>) {
         let follows = setups(self.plan).map(|(job, _)| job).collect();
-        self.turns.push((Rank::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
+        self.turns
+            .push((TurnKind::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
     }
 
     /// Shows when new nodes join a cluster that others leave, since its capacity depends on that.
@@ -314,7 +319,7 @@ impl<'a> Planner<'a> {
                 let Some(node) = rollout.joining.iter().find(|node| node.host == *host) else {
                     continue;
                 };
-                let turn = rollout.turn(node, MachineAction::Join, Attempt::First);
+                let turn = rollout.turn(node, MachineAction::Join, NodeAttempt::First);
                 self.result.disruptions.push((job, turn.disruption));
             }
         }

@@ -14,26 +14,26 @@ use quorate_engine::world::{
 };
 
 use super::package::FollowingRestart;
-use super::turns::Rollout;
-use super::{Planner, Rank, is_on, kind, restarted_program};
+use super::turns::KubernetesRollout;
+use super::{RolloutPlanner, TurnKind, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::steps;
 use crate::kube_formats::kubelet::MANIFESTS_DIR;
 use crate::kubeadm::commands::backup::Backups;
 use crate::kubeadm::commands::node::command;
-use crate::kubeadm::observe::health::Part;
-use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::health::NodePart;
+use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::resource::node_config;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::turn::guards::{Guards, NodeWork};
-use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::kubelet::dropin;
 
 const RUNTIME_SERVES: &str = "runtime serves";
 const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 
-impl<'a> Planner<'a> {
+impl<'a> RolloutPlanner<'a> {
     /// Gives a turn to a `systemd_service` that restarts a container runtime or the kubelet.
     pub(super) fn restart_service(&mut self, service: &ObjectChange<'_>) {
         let Some((job, planned)) = service.apply else { return };
@@ -49,7 +49,7 @@ impl<'a> Planner<'a> {
         let is_kubelet = program == "kubelet";
         let action = MachineAction::Restart(vec![program.clone()]);
         let mut disruption = Disruption::new(host.to_string(), action.clone());
-        let attempt = Attempt::resumed_if(service.is_unfinished);
+        let attempt = NodeAttempt::resumed_if(service.is_unfinished);
         let mut precedence = Precedence::of(attempt, false, is_down);
         let mut guards = Guards::default();
         let mut work = NodeWork::default();
@@ -65,7 +65,7 @@ impl<'a> Planner<'a> {
                 work.prove = self.test_pod(rollout, node, attempt);
             }
         }
-        let rank = Rank::Service(precedence);
+        let rank = TurnKind::Service(precedence);
 
         let files = self.files_of(service, &host);
         let paths: BTreeSet<&str> = files.iter().flat_map(|file| paths_on(file, &host)).collect();
@@ -81,7 +81,7 @@ impl<'a> Planner<'a> {
             files.iter().flat_map(|file| self.back_up(file, &host)).collect();
         // A kubelet that could not start with its current files could not be rolled back either.
         if is_kubelet && precedence == Precedence::Healthy {
-            let before = vec![startup::gate(&host, Stop::kubelet())];
+            let before = vec![startup::gate(&host, NodeStop::kubelet())];
             match inputs.first() {
                 Some(first) => self
                     .result
@@ -173,16 +173,18 @@ impl<'a> Planner<'a> {
     /// its readiness, outlive a wrong snapshotter, sandbox image or path of runc.
     pub(super) fn test_pod(
         &self,
-        rollout: &Rollout,
+        rollout: &KubernetesRollout,
         node: &NodeHost,
-        attempt: Attempt,
+        attempt: NodeAttempt,
     ) -> Vec<Step> {
         let host = &node.host;
         // The member has added its own.
         if self.runs_static_pod_member(host) {
             return Vec::new();
         }
-        if attempt == Attempt::First && rollout.survey.failing(node).contains(&Part::Kubelet) {
+        if attempt == NodeAttempt::First
+            && rollout.survey.failing(node).contains(&NodePart::Kubelet)
+        {
             return Vec::new();
         }
         // The host was reinstalled, and its kubelet starts only later.

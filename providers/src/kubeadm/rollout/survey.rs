@@ -11,7 +11,7 @@ use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::api::drain::{self, NodeQuery, Pods};
 use crate::kubeadm::api::request;
-use crate::kubeadm::observe::health::{self, NodeHealth, NodeState, Parts, Readiness};
+use crate::kubeadm::observe::health::{self, NodeHealth, NodeState, PartReadiness, Parts};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 
@@ -62,7 +62,7 @@ impl Nodes {
 
 /// The condition of an API server, from the most useful to the least.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum ApiServer {
+pub(crate) enum ApiServerCondition {
     Ready,
     Unknown,
     Down,
@@ -72,8 +72,8 @@ pub(crate) enum ApiServer {
 
 /// What a cluster has reported. The keys are the names in the configuration.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Survey {
-    api_servers: BTreeMap<String, ApiServer>,
+pub struct NodeSurvey {
+    api_servers: BTreeMap<String, ApiServerCondition>,
     states: BTreeMap<String, NodeState>,
     failing: BTreeMap<String, Parts>,
     pods: BTreeMap<String, Pods>,
@@ -83,12 +83,12 @@ pub struct Survey {
     pub(crate) registered: BTreeMap<String, Scheduling>,
 }
 
-impl Survey {
+impl NodeSurvey {
     /// Returns what a healthy cluster would report, without any pods.
-    pub(crate) fn assumed(cluster: &Nodes) -> Survey {
-        let mut survey = Survey::default();
+    pub(crate) fn assumed(cluster: &Nodes) -> NodeSurvey {
+        let mut survey = NodeSurvey::default();
         for name in &cluster.unusable {
-            survey.api_servers.insert(name.clone(), ApiServer::Unreachable);
+            survey.api_servers.insert(name.clone(), ApiServerCondition::Unreachable);
             survey.states.insert(name.clone(), NodeState::Lost);
         }
         for node in &cluster.nodes {
@@ -103,8 +103,8 @@ impl Survey {
     }
 
     /// Queries the control plane nodes, and the nodes with the `selected` names and their pods.
-    pub async fn take(look: &dyn Look, cluster: &Nodes, selected: &BTreeSet<String>) -> Survey {
-        let mut survey = Survey::assumed(cluster);
+    pub async fn take(look: &dyn Look, cluster: &Nodes, selected: &BTreeSet<String>) -> NodeSurvey {
+        let mut survey = NodeSurvey::assumed(cluster);
         let mut observations = Vec::new();
         for node in &cluster.nodes {
             let is_needed = node.is_control_plane || selected.contains(&node.name);
@@ -115,7 +115,9 @@ impl Survey {
         for (node, health) in join_all(observations).await {
             survey.add_health(cluster, node, health);
         }
-        let via = cluster.control_planes().find(|node| survey.api_server(node) == ApiServer::Ready);
+        let via = cluster
+            .control_planes()
+            .find(|node| survey.api_server(node) == ApiServerCondition::Ready);
         let Some(NodeHost { host: via, .. }) = via else { return survey };
         if let Some(nodes) = ask::<Vec<(String, Scheduling)>>(look, via, NodeQuery::All).await {
             survey.registered = nodes.into_iter().collect();
@@ -136,8 +138,9 @@ impl Survey {
     /// Workers are left out. No turn depends on another worker's report, and one that lies must not
     /// be able to make every plan stale.
     pub(crate) async fn later_failures(&self, look: &dyn Look, cluster: &Nodes) -> Vec<String> {
-        let reached =
-            cluster.control_planes().filter(|node| self.api_server(node) != ApiServer::Unreachable);
+        let reached = cluster
+            .control_planes()
+            .filter(|node| self.api_server(node) != ApiServerCondition::Unreachable);
         let mut failures = Vec::new();
         for node in reached {
             failures.push(async move { self.later_failure(node, observe(look, &node.host).await) });
@@ -148,13 +151,13 @@ impl Survey {
     fn later_failure(&self, node: &NodeHost, health: Option<NodeHealth>) -> Option<String> {
         let name = &node.name;
         let Some(health) = health else { return Some(format!("{name} has become unreachable")) };
-        if self.api_server(node) == ApiServer::Ready {
+        if self.api_server(node) == ApiServerCondition::Ready {
             match &health.api_server {
                 None => return Some(format!("{name} no longer has an API server")),
-                Some(Readiness::NotReady(why)) => {
+                Some(PartReadiness::NotReady(why)) => {
                     return Some(format!("the API server on {name} is no longer ready: {why}"));
                 }
-                Some(Readiness::Ready | Readiness::Unknown(_)) => {}
+                Some(PartReadiness::Ready | PartReadiness::Unknown(_)) => {}
             }
         }
         // Another run has begun to change it, and the steps of this plan would not finish that.
@@ -176,10 +179,10 @@ impl Survey {
 
     fn add_health(&mut self, cluster: &Nodes, node: &NodeHost, health: Option<NodeHealth>) {
         let api_server = match health.as_ref().map(|health| &health.api_server) {
-            None => ApiServer::Unreachable,
-            Some(Some(Readiness::Ready)) => ApiServer::Ready,
-            Some(Some(Readiness::Unknown(_))) => ApiServer::Unknown,
-            Some(Some(Readiness::NotReady(_)) | None) => ApiServer::Down,
+            None => ApiServerCondition::Unreachable,
+            Some(Some(PartReadiness::Ready)) => ApiServerCondition::Ready,
+            Some(Some(PartReadiness::Unknown(_))) => ApiServerCondition::Unknown,
+            Some(Some(PartReadiness::NotReady(_)) | None) => ApiServerCondition::Down,
         };
         self.api_servers.insert(node.name.clone(), api_server);
         self.states
@@ -199,13 +202,13 @@ impl Survey {
         self.states.get(&node.name).copied().unwrap_or(NodeState::Serving)
     }
 
-    pub(crate) fn api_server(&self, node: &NodeHost) -> ApiServer {
-        self.api_servers.get(&node.name).copied().unwrap_or(ApiServer::Unknown)
+    pub(crate) fn api_server(&self, node: &NodeHost) -> ApiServerCondition {
+        self.api_servers.get(&node.name).copied().unwrap_or(ApiServerCondition::Unknown)
     }
 
     /// Returns true unless a node's API server is known to be of no use.
     pub(crate) fn may_serve(&self, node: &NodeHost) -> bool {
-        matches!(self.api_server(node), ApiServer::Ready | ApiServer::Unknown)
+        matches!(self.api_server(node), ApiServerCondition::Ready | ApiServerCondition::Unknown)
     }
 
     /// Returns the parts of a node that are not known to work.

@@ -1,6 +1,6 @@
 //! The turn of a node in a rolling change. A reboot, a restart, an upgrade, a removal, and a change
-//! of the runtime or the kubelet all take their [`Guards`] from [`Rollout::turn`], and their place
-//! from [`Precedence`].
+//! of the runtime or the kubelet all take their [`Guards`] from [`KubernetesRollout::turn`], and
+//! their place from [`Precedence`].
 //!
 //! A member on the same machine adds its own gate and health check.
 
@@ -11,25 +11,25 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
 use quorate_engine::world::{Host, Reply, Step};
 
-use super::survey::{ApiServer, Nodes, Survey};
+use super::survey::{ApiServerCondition, NodeSurvey, Nodes};
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::drain;
 use crate::kubeadm::api::drain::cordon::{Cordon, Ready, Scheduling};
-use crate::kubeadm::observe::health::{Part, Parts, gate};
+use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::API_SERVER;
 use crate::kubeadm::turn::guards::Guards;
-use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::kubeadm::turn::restart;
 
 /// A run through the nodes of one cluster.
 #[derive(Debug)]
-pub struct Rollout {
+pub struct KubernetesRollout {
     /// The cluster before the run.
     pub cluster: Nodes,
     /// What its nodes have reported.
-    pub survey: Survey,
+    pub survey: NodeSurvey,
     /// The nodes that the run removes.
     pub leaving: BTreeSet<String>,
     /// The nodes that the run waits for before it touches a healthy one, if they are broken.
@@ -47,15 +47,15 @@ pub struct NodeTurn {
     pub disruption: Disruption,
 }
 
-impl Rollout {
+impl KubernetesRollout {
     /// Returns a run in which no node joins or leaves.
-    pub fn new(cluster: Nodes, survey: Survey) -> Rollout {
+    pub fn new(cluster: Nodes, survey: NodeSurvey) -> KubernetesRollout {
         let (leaving, repaired, joining) = Default::default();
-        Rollout { cluster, survey, leaving, repaired, joining }
+        KubernetesRollout { cluster, survey, leaving, repaired, joining }
     }
 
     /// Returns the steps around an action on a node.
-    pub fn turn(&self, node: &NodeHost, action: MachineAction, attempt: Attempt) -> NodeTurn {
+    pub fn turn(&self, node: &NodeHost, action: MachineAction, attempt: NodeAttempt) -> NodeTurn {
         let (stops_pods, stops_api_server) = match &action {
             // Containers outlive a restart of the kubelet and of the runtime.
             MachineAction::Restart(programs) => {
@@ -93,7 +93,7 @@ impl Rollout {
         }
         // Without an API server, the survey could not see the cordon.
         let may_have_been_drained =
-            attempt == Attempt::Resumed && stops_pods && !self.has_api_server();
+            attempt == NodeAttempt::Resumed && stops_pods && !self.has_api_server();
         if is_drained || may_have_been_drained || self.is_left_cordoned(node) {
             guards.uncordon = self.via().map(|via| drain::uncordon(via, name));
         }
@@ -109,7 +109,7 @@ impl Rollout {
     ) -> Disruption {
         let stops_api_server = programs.iter().any(|program| program == API_SERVER);
         let mut disruption =
-            self.turn(node, MachineAction::Restart(programs), Attempt::First).disruption;
+            self.turn(node, MachineAction::Restart(programs), NodeAttempt::First).disruption;
         // Another node stands in only if the steps wait for it. New etcd endpoints, for one, reach
         // the running API servers before any node joins.
         if stops_api_server && !steps.iter().any(restart::waits_for_another) {
@@ -119,10 +119,10 @@ impl Rollout {
     }
 
     /// Returns the place of a node among those that get the same change.
-    pub fn precedence(&self, node: &NodeHost, attempt: Attempt) -> Precedence {
+    pub fn precedence(&self, node: &NodeHost, attempt: NodeAttempt) -> Precedence {
         let is_broken = self.is_broken(node);
         let is_api_server_down =
-            node.is_control_plane && self.survey.api_server(node) == ApiServer::Down;
+            node.is_control_plane && self.survey.api_server(node) == ApiServerCondition::Down;
         Precedence::of(attempt, is_broken && is_api_server_down, is_broken)
     }
 
@@ -154,7 +154,8 @@ impl Rollout {
         self.best_api_server(self.cluster.control_planes())
     }
 
-    /// Like [`Rollout::via`], for a request that follows the stop of a control plane node.
+    /// Like [`KubernetesRollout::via`], for a request that follows the stop of a control plane
+    /// node.
     pub(crate) fn staying_via(&self) -> Option<&Host> {
         let control_planes = self.cluster.control_planes();
         self.best_api_server(control_planes.filter(|node| !self.leaving.contains(&node.name)))
@@ -178,7 +179,7 @@ impl Rollout {
             staying.chain(joining).filter(|other| other.host != node.host).collect();
         // One unreachable host would fail the wait. If all are, it must: none stands in.
         let is_reached =
-            |other: &&NodeHost| self.survey.api_server(other) != ApiServer::Unreachable;
+            |other: &&NodeHost| self.survey.api_server(other) != ApiServerCondition::Unreachable;
         if others.iter().any(is_reached) {
             others.retain(is_reached);
         }
@@ -287,19 +288,19 @@ impl Rollout {
     }
 
     /// Returns the failures that cannot be blamed on the change of a node.
-    fn excused(&self, node: &NodeHost, action: &MachineAction, attempt: Attempt) -> Parts {
+    fn excused(&self, node: &NodeHost, action: &MachineAction, attempt: NodeAttempt) -> Parts {
         let mut excused = self.survey.failing(node);
         // No node works without the API, and waiting for it could block the repair of etcd.
         if self.via().is_none() {
             return excused;
         }
         // A bad change must not pass for an earlier fault, nor a broken node be uncordoned.
-        if attempt == Attempt::Resumed || self.is_left_cordoned(node) {
+        if attempt == NodeAttempt::Resumed || self.is_left_cordoned(node) {
             excused.retain(|part| part.is_shared());
         }
         // Everything starts anew, and the next nodes count on this one to take their pods.
         if *action == MachineAction::Reboot {
-            excused.retain(|part| part.is_shared() || *part == Part::Resources);
+            excused.retain(|part| part.is_shared() || *part == NodePart::Resources);
         }
         excused
     }

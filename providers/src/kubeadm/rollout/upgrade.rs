@@ -18,8 +18,8 @@ use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChang
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 
-use super::turns::{NodeTurn, Rollout};
-use super::{Planner, Rank, kind, removal, rollout_of};
+use super::turns::{KubernetesRollout, NodeTurn};
+use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of};
 use crate::host::{files, unit};
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -27,10 +27,10 @@ use crate::kubeadm::checks::upgrade::trial;
 use crate::kubeadm::commands::backup::UpgradeStage;
 use crate::kubeadm::commands::binaries::{self, Binary};
 use crate::kubeadm::commands::node::{self, Options};
-use crate::kubeadm::observe::condition::Running;
-use crate::kubeadm::observe::health::{Part, Parts, gate};
+use crate::kubeadm::observe::condition::RunningNode;
+use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::observe::reading::ANY_ADDRESS;
-use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::observe::{addons, other_pods};
 use crate::kubeadm::resource::cluster;
 use crate::kubeadm::resource::node_config::NodeAttrs;
@@ -44,7 +44,7 @@ use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::turn::guards::{Guards, NodeWork};
-use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::kubeadm::turn::restart;
 
 /// The configuration from which kubeadm lists the images.
@@ -58,14 +58,14 @@ const WITHOUT_COMPONENTS: &str = "--skip-phases=preflight,control-plane";
 const RENEW: &str = "--certificate-renewal=true";
 
 /// A running node that the plan covers.
-struct Node<'a> {
+struct UpgradingNode<'a> {
     addr: &'a InstanceAddr,
     job: Option<Job>,
     machine: &'a NodeHost,
     upgrade: NodeUpgrade,
 }
 
-impl Node<'_> {
+impl UpgradingNode<'_> {
     fn needs_upgrade(&self) -> bool {
         self.upgrade.versions.need_upgrade(&self.upgrade.to)
     }
@@ -79,25 +79,32 @@ impl Node<'_> {
     }
 
     /// Returns its place in the order. The kubelets of the workers come last.
-    fn rank(&self, rollout: &Rollout) -> (bool, Precedence) {
+    fn rank(&self, rollout: &KubernetesRollout) -> (bool, Precedence) {
         let versions = &self.upgrade.versions;
-        let attempt = Attempt::resumed_if(versions.is_unfinished || versions.is_kubelet_unfinished);
+        let attempt =
+            NodeAttempt::resumed_if(versions.is_unfinished || versions.is_kubelet_unfinished);
         (!self.machine.is_control_plane, rollout.precedence(self.machine, attempt))
     }
 
-    fn turn(&self, rollout: &Rollout, programs: &[&str], from: &str, is_resumed: bool) -> NodeTurn {
+    fn turn(
+        &self,
+        rollout: &KubernetesRollout,
+        programs: &[&str],
+        from: &str,
+        is_resumed: bool,
+    ) -> NodeTurn {
         let action = MachineAction::Upgrade {
             programs: programs.iter().map(|name| (*name).to_owned()).collect(),
             from: from.to_owned(),
             to: self.upgrade.to.clone(),
         };
-        let mut turn = rollout.turn(self.machine, action, Attempt::resumed_if(is_resumed));
+        let mut turn = rollout.turn(self.machine, action, NodeAttempt::resumed_if(is_resumed));
         turn.disruption.objects.push(self.addr.clone());
         turn
     }
 }
 
-impl<'a> Planner<'a> {
+impl<'a> RolloutPlanner<'a> {
     /// Upgrades the nodes of a `kubeadm_cluster` that are behind their declared version.
     pub(super) fn upgrade_nodes(&mut self, cluster: &ObjectChange<'_>) {
         if self.plan.is_part_of_restore {
@@ -118,20 +125,21 @@ impl<'a> Planner<'a> {
             return self.result.warnings.push(postponed(&why));
         }
         let advice = advice(&nodes);
-        nodes.retain(Node::needs_upgrade);
+        nodes.retain(UpgradingNode::needs_upgrade);
         // Each turn waits until its node works, so the later ones can count on it.
         let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
-        let rollout = &Rollout { repaired, ..rollout_of(rollout.cluster.clone(), self.plan) };
+        let rollout =
+            &KubernetesRollout { repaired, ..rollout_of(rollout.cluster.clone(), self.plan) };
         nodes.sort_by_key(|node| node.rank(rollout));
 
         // The cluster has no job if it has nothing to capture. The first node precedes all others.
         let jobs = cluster.apply.map(|(job, _)| job).into_iter();
         let jobs: Vec<Job> = jobs.chain(nodes.iter().filter_map(|node| node.job)).collect();
         let Some(&first_job) = jobs.first() else { return };
-        self.turns.extend(jobs.into_iter().map(|job| (Rank::Upgrade, MachineTurn::of(job))));
+        self.turns.extend(jobs.into_iter().map(|job| (TurnKind::Upgrade, MachineTurn::of(job))));
 
         let is_unstaged =
-            |node: &&Node<'_>| node.has_old_components() || !node.machine.is_control_plane;
+            |node: &&UpgradingNode<'_>| node.has_old_components() || !node.machine.is_control_plane;
         let mut before: Vec<Step> =
             nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
         before.extend(self.upgrade_components(rollout, &nodes, first_job));
@@ -152,7 +160,7 @@ impl<'a> Planner<'a> {
         &self,
         cluster: &ObjectChange<'_>,
         configured: &Value,
-    ) -> Result<Vec<Node<'a>>, String> {
+    ) -> Result<Vec<UpgradingNode<'a>>, String> {
         let module =
             self.plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
         let mut nodes = Vec::new();
@@ -165,7 +173,7 @@ impl<'a> Planner<'a> {
                 NodeUpgrade::of(versions, to, [before, after], configured).and_then(|upgrade| {
                     let (_, machine) =
                         self.node_on(upgrade.host()).ok_or("its host is not listed as a node")?;
-                    Ok(Node {
+                    Ok(UpgradingNode {
                         addr: object.addr,
                         job: object.apply.map(|(job, _)| job),
                         machine,
@@ -186,7 +194,7 @@ impl<'a> Planner<'a> {
 
     /// Says which control plane node cannot take part. It would come back with an API server that
     /// is older than the kubelets, and the cluster has one API server less to spare.
-    fn missing_node(&self, cluster: &Value, nodes: &[Node<'_>]) -> Option<String> {
+    fn missing_node(&self, cluster: &Value, nodes: &[UpgradingNode<'_>]) -> Option<String> {
         let takes_part = |name: &str| {
             let node = nodes.iter().find(|node| node.machine.name == name);
             node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
@@ -218,8 +226,13 @@ impl<'a> Planner<'a> {
     }
 
     /// Returns the steps that upgrade the components and the add-ons.
-    fn upgrade_components(&mut self, rollout: &Rollout, nodes: &[Node<'_>], job: Job) -> Vec<Step> {
-        let mut selected: Vec<&Node<'_>> =
+    fn upgrade_components(
+        &mut self,
+        rollout: &KubernetesRollout,
+        nodes: &[UpgradingNode<'_>],
+        job: Job,
+    ) -> Vec<Step> {
+        let mut selected: Vec<&UpgradingNode<'_>> =
             nodes.iter().filter(|node| node.has_old_components()).collect();
         // Before 1.32, kubeadm has no phase for the add-ons alone.
         if selected.is_empty() {
@@ -244,7 +257,7 @@ impl<'a> Planner<'a> {
         steps
     }
 
-    fn upgrade_kubelet(&mut self, rollout: &Rollout, node: &Node<'_>) {
+    fn upgrade_kubelet(&mut self, rollout: &KubernetesRollout, node: &UpgradingNode<'_>) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
         let Some(from) = &versions.kubelet else { return };
@@ -274,7 +287,7 @@ struct NodeUpgrade {
     /// The declared version.
     to: String,
     node: NodeAttrs,
-    running: Running,
+    running: RunningNode,
     declared: Declared,
     /// The node's settings at the new version.
     settings: Settings,
@@ -361,7 +374,7 @@ impl NodeUpgrade {
             work.prepare.push(restart::until_ready(host));
             work.prepare.push(self.until_endpoint_answers());
         } else {
-            work.back_up.push(startup::gate(host, Stop::components()));
+            work.back_up.push(startup::gate(host, NodeStop::components()));
             work.back_up.extend(UpgradeStage::Components.begin(host, from));
         }
         let upgrade = match command {
@@ -411,7 +424,7 @@ impl NodeUpgrade {
             prepare.extend(UpgradeStage::Kubelet.resume(host));
             prepare.push(self.until_endpoint_answers());
         } else {
-            prepare.push(startup::gate(host, Stop::kubelet()));
+            prepare.push(startup::gate(host, NodeStop::kubelet()));
             prepare.extend(UpgradeStage::Kubelet.begin(host, from));
         }
         prepare.extend(binaries::activate_tools(host, &self.to));
@@ -441,7 +454,8 @@ impl NodeUpgrade {
 
     /// kubeadm reads its settings through the endpoint, and the node may only just have booted.
     fn until_endpoint_answers(&self) -> Step {
-        let others: Parts = Part::ALL.into_iter().filter(|part| *part != Part::Endpoint).collect();
+        let others: Parts =
+            NodePart::ALL.into_iter().filter(|part| *part != NodePart::Endpoint).collect();
         gate::until_works(self.host(), &others)
     }
 
@@ -494,9 +508,9 @@ fn way_forward() -> Help {
 }
 
 /// Says how to go on after a failure before the kubelets' turns.
-fn advice(nodes: &[Node<'_>]) -> Help {
+fn advice(nodes: &[UpgradingNode<'_>]) -> Help {
     let mut control_planes = nodes.iter().filter(|node| node.machine.is_control_plane);
-    if !control_planes.all(Node::has_old_components) {
+    if !control_planes.all(UpgradingNode::has_old_components) {
         return way_forward();
     }
     let Some(old) = nodes.iter().find_map(|node| node.upgrade.versions.components.as_ref()) else {

@@ -10,7 +10,7 @@ use super::NodeRollout;
 use crate::host::node_programs::KUBELET;
 use crate::kube_formats::version::minor_of;
 use crate::kubeadm::rollout::existing_nodes::ExistingNode;
-use crate::kubeadm::rollout::survey::Survey;
+use crate::kubeadm::rollout::survey::NodeSurvey;
 use crate::kubeadm::spec::paths::API_SERVER;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {
@@ -60,6 +60,6 @@ fn is_announced(rollout: &NodeRollout<'_>, node: &ExistingNode) -> bool {
 
 fn is_down_already(rollout: &NodeRollout<'_>, node: &ExistingNode) -> bool {
     let Some(surveys) = rollout.plan.survey else { return false };
-    Survey::deserialize(&surveys[&node.cluster])
+    NodeSurvey::deserialize(&surveys[&node.cluster])
         .is_ok_and(|survey| !survey.may_serve(&node.machine))
 }

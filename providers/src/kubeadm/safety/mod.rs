@@ -29,9 +29,9 @@ use crate::host::node_programs::effects_of;
 use crate::kubeadm::rollout::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
 
 /// Describes the first violation of an invariant, as a sentence without its period.
-type Invariant = fn(&NodeRollout<'_>) -> Result<(), String>;
+type NodeInvariant = fn(&NodeRollout<'_>) -> Result<(), String>;
 
-const INVARIANTS: [Invariant; 4] =
+const INVARIANTS: [NodeInvariant; 4] =
     [required_programs::check, api_server::check, one_at_a_time::check, version_skew::check];
 
 /// What a plan does to the nodes that exist.

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::component::Component;
 use super::declared_file::DeclaredFile;
-use super::encryption_config::source::Source;
+use super::encryption_config::source::KeySource;
 use super::keys::DEFAULT_ENCRYPTION_FILE;
 use super::paths;
 use super::version::release_of;
@@ -90,7 +90,7 @@ pub(crate) struct Declared {
     /// The paths of the files that have no declared content.
     pub captured_files: Vec<String>,
     /// `None` if there is no encryption, or if the operator owns its file.
-    pub encryption: Option<Source>,
+    pub encryption: Option<KeySource>,
 }
 
 /// The settings that the configuration leaves to the running cluster.
@@ -140,10 +140,10 @@ impl Declared {
     fn add_encryption(&mut self, names: Vec<String>) {
         let path = self.encryption_file();
         if names.is_empty() {
-            self.encryption = path.and_then(|path| self.files.remove(&path)).map(Source::File);
+            self.encryption = path.and_then(|path| self.files.remove(&path)).map(KeySource::File);
             return;
         }
-        self.encryption = Some(Source::Names(names));
+        self.encryption = Some(KeySource::Names(names));
         if path.is_none() {
             let mut settings = Settings { cluster: self.cluster.clone(), kubelet: Map::new() };
             settings.encrypt_with(DEFAULT_ENCRYPTION_FILE);

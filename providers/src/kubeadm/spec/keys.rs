@@ -53,13 +53,13 @@ pub(crate) fn encryption_destination(captured: &str, declared: Option<String>) -
 
 /// The keys of a control plane. They cannot be printed.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Keys {
+pub(crate) struct ControlPlaneKeys {
     /// Those of the [`PKI`] files and of the captured `files` that exist, by path.
     pub pki: BTreeMap<String, String>,
     pub encryption: Option<Encryption>,
 }
 
-impl Keys {
+impl ControlPlaneKeys {
     /// Returns the content of each file, by path.
     pub fn files(&self) -> BTreeMap<String, Zeroizing<String>> {
         let mut files = self.pki.clone();
@@ -81,16 +81,16 @@ impl Keys {
 /// What the state seals.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Capture {
-    pub keys: Keys,
+    pub keys: ControlPlaneKeys,
     /// The ConfigMaps. A control plane that Quorate creates gets its declared settings instead.
     pub settings: Settings,
     /// All keys that were captured before, newest first.
-    pub earlier: Vec<Keys>,
+    pub earlier: Vec<ControlPlaneKeys>,
 }
 
 impl Capture {
     /// Returns a capture that also keeps every key of the `previous` one.
-    pub fn after(previous: Option<Capture>, keys: Keys, settings: Settings) -> Capture {
+    pub fn after(previous: Option<Capture>, keys: ControlPlaneKeys, settings: Settings) -> Capture {
         let mut earlier = Vec::new();
         // Older snapshots can only be read with the keys of their time.
         if let Some(previous) = previous {

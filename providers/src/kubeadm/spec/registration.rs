@@ -12,7 +12,7 @@ use crate::host::facts::Facts;
 use crate::kube_formats::taint::Taint;
 
 /// The flags of a kubelet, by their names without dashes.
-pub(crate) type Flags = BTreeMap<String, String>;
+pub(crate) type KubeletFlags = BTreeMap<String, String>;
 
 /// The flags that would contradict what Quorate knows of a node, each with the input to use.
 const RESERVED_FLAGS: [(&str, &str); 8] = [
@@ -33,7 +33,7 @@ attributes! {
         /// which keeps pods away.
         optional taints: Option<Vec<String>> [unordered().validated_by(no_taints)] = None,
         /// The flags of the kubelet, without dashes. They cannot change after the node has joined.
-        optional kubelet_flags: Option<Flags> [validated_by(no_flags)] = None,
+        optional kubelet_flags: Option<KubeletFlags> [validated_by(no_flags)] = None,
     }
 }
 
@@ -41,7 +41,7 @@ record! {
     /// The values of [`RegistrationAttrs`].
     pub(crate) struct Registration {
         taints: Option<Vec<String>>,
-        kubelet_flags: Option<Flags>,
+        kubelet_flags: Option<KubeletFlags>,
     }
 }
 
@@ -61,13 +61,13 @@ impl Registration {
     }
 
     /// Returns the declared flags.
-    pub fn flags(&self) -> Flags {
+    pub fn flags(&self) -> KubeletFlags {
         self.kubelet_flags.clone().unwrap_or_default()
     }
 
     /// Returns the flags of a new node with this declared `address`. Without `node-ip`, the kubelet
     /// would report the address of the default route, which is often public.
-    pub fn flags_of_new_node(&self, address: Option<&str>, facts: Option<Facts>) -> Flags {
+    pub fn flags_of_new_node(&self, address: Option<&str>, facts: Option<Facts>) -> KubeletFlags {
         let mut flags = self.flags();
         let Some(Ok(address)) = address.map(str::parse::<IpAddr>) else { return flags };
         // Given an address that no interface has, as behind NAT, the kubelet reports none at all.

@@ -17,7 +17,8 @@ use crate::attrs;
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::health::nodes::{self, NodeObject};
 use crate::kubeadm::observe::health::{
-    self, CONTROLLER_MANAGER_CONF, NodeHealth, NodeState, Part, Parts, Purpose, Readiness, Verdict,
+    self, CONTROLLER_MANAGER_CONF, NodeHealth, NodePart, NodeState, PartReadiness, PartVerdict,
+    Parts, Purpose,
 };
 use crate::kubeadm::resource::cluster::{self, ControlPlaneAttrs};
 use crate::kubeadm::resource::external_etcd::UsedEtcd;
@@ -41,7 +42,7 @@ pub struct Kubernetes {
     /// The client URLs of its etcd members.
     pub endpoints: Vec<String>,
     /// The control plane nodes, and then the workers.
-    pub nodes: Vec<Node>,
+    pub nodes: Vec<ReportedNode>,
     /// The names of the nodes that are declared to have no taints.
     pub untainted: Vec<String>,
     /// The Node objects, including those that Quorate does not manage, or why they could not be
@@ -51,7 +52,7 @@ pub struct Kubernetes {
 
 /// A node.
 #[derive(Clone, Debug)]
-pub struct Node {
+pub struct ReportedNode {
     /// The name in the configuration.
     pub name: String,
     /// Its host.
@@ -68,7 +69,7 @@ pub struct NodeReport {
     /// The version of its API server, such as `1.34.3`.
     pub version: Option<String>,
     /// `None` for a worker.
-    pub api_server: Option<Readiness>,
+    pub api_server: Option<PartReadiness>,
     /// The certificates that it has.
     pub certificates: Vec<NodeCertificate>,
     /// What works on it.
@@ -106,7 +107,7 @@ impl Kubernetes {
         let queries = vec![file(KUBELET_CONF), file(MANIFEST), file(CONTROLLER_MANAGER_CONF)];
         let replies = look.ask(host, queries).await.ok()?;
         let [Reply::File(_), of_control_plane @ ..] = &replies[..] else { return None };
-        let node = Node {
+        let node = ReportedNode {
             name: host.to_string(),
             host: host.clone(),
             is_control_plane: of_control_plane.iter().any(|reply| matches!(reply, Reply::File(_))),
@@ -146,7 +147,12 @@ impl Kubernetes {
                 continue;
             }
             let report = Err("It was not queried.".to_owned());
-            self.nodes.push(Node { name, host: host.into_host(), is_control_plane, report });
+            self.nodes.push(ReportedNode {
+                name,
+                host: host.into_host(),
+                is_control_plane,
+                report,
+            });
         }
     }
 
@@ -206,7 +212,7 @@ impl Kubernetes {
     }
 
     /// Returns the object of a node.
-    pub fn object_of(&self, node: &Node) -> Option<&NodeObject> {
+    pub fn object_of(&self, node: &ReportedNode) -> Option<&NodeObject> {
         self.objects().iter().find(|object| object.name == node.object_name())
     }
 
@@ -214,15 +220,18 @@ impl Kubernetes {
     pub fn unregistered(&self) -> Vec<&str> {
         let Some(Ok(_)) = &self.objects else { return Vec::new() };
         let set_up = self.nodes.iter().filter(|node| node.is_set_up());
-        set_up.filter(|node| self.object_of(node).is_none()).map(Node::object_name).collect()
+        set_up
+            .filter(|node| self.object_of(node).is_none())
+            .map(ReportedNode::object_name)
+            .collect()
     }
 
     /// Returns true if nodes wait for a pod network, and nothing shows that one was ever installed.
     pub fn lacks_cni(&self) -> bool {
-        if self.objects().iter().any(|object| object.readiness == Readiness::Ready) {
+        if self.objects().iter().any(|object| object.readiness == PartReadiness::Ready) {
             return false;
         }
-        if self.nodes.iter().filter_map(Node::health).any(|health| health.has_cni_config) {
+        if self.nodes.iter().filter_map(ReportedNode::health).any(|health| health.has_cni_config) {
             return false;
         }
         self.objects().iter().any(|object| object.lacks_network)
@@ -242,16 +251,17 @@ impl Kubernetes {
     /// Summarizes the nodes' reports.
     pub fn condition(&self) -> ControlPlaneCondition {
         let control_planes = || self.nodes.iter().filter(|node| node.is_control_plane);
-        let readiness = || control_planes().filter_map(Node::api_server);
-        let ready = readiness().filter(|readiness| **readiness == Readiness::Ready).count();
-        let unready = readiness().filter(|readiness| matches!(readiness, Readiness::NotReady(_)));
+        let readiness = || control_planes().filter_map(ReportedNode::api_server);
+        let ready = readiness().filter(|readiness| **readiness == PartReadiness::Ready).count();
+        let unready =
+            readiness().filter(|readiness| matches!(readiness, PartReadiness::NotReady(_)));
         let versions = self.nodes.iter().filter_map(|node| node.version().map(str::to_owned));
-        let certificates = self.nodes.iter().flat_map(Node::certificates);
+        let certificates = self.nodes.iter().flat_map(ReportedNode::certificates);
         let api_servers = control_planes().count();
         let objects = self.objects();
         let nodes = NodeCounts {
             total: objects.len() + self.unregistered().len(),
-            ready: objects.iter().filter(|object| object.readiness == Readiness::Ready).count(),
+            ready: objects.iter().filter(|object| object.readiness == PartReadiness::Ready).count(),
             lacks_cni: self.lacks_cni(),
         };
         ControlPlaneCondition {
@@ -267,7 +277,7 @@ impl Kubernetes {
     }
 }
 
-impl Node {
+impl ReportedNode {
     async fn query(&mut self, first: &dyn Look, patient: &dyn Look, purpose: Purpose) {
         self.report = self.read(first, patient, purpose).await.map_err(|error| error.detail);
         // Without a state, nothing else names the node.
@@ -294,7 +304,7 @@ impl Node {
         let health = observed.first().and_then(NodeHealth::of).unwrap_or_default();
         let api_server = match &health.api_server {
             _ if !self.is_control_plane => None,
-            None => Some(Readiness::NotReady(format!("{MANIFEST} does not exist"))),
+            None => Some(PartReadiness::NotReady(format!("{MANIFEST} does not exist"))),
             Some(readiness) => Some(readiness.clone()),
         };
         let version = manifest.as_deref().and_then(version::version_in);
@@ -307,9 +317,9 @@ impl Node {
         let Ok(NodeReport { health, .. }) = &mut self.report else { return };
         health.add_object(object);
         // A kubelet that does not work has its own evidence.
-        if health.works(Part::Kubelet)
-            && !health.works(Part::Node)
-            && let Some(verdict) = health.parts.get_mut(&Part::Node)
+        if health.works(NodePart::Kubelet)
+            && !health.works(NodePart::Node)
+            && let Some(verdict) = health.parts.get_mut(&NodePart::Node)
         {
             health::explain_node(look, &self.host, verdict).await;
         }
@@ -336,12 +346,12 @@ impl Node {
     }
 
     /// Returns true if a part is known to work.
-    pub fn works(&self, part: Part) -> bool {
+    pub fn works(&self, part: NodePart) -> bool {
         self.health().is_some_and(|health| health.works(part))
     }
 
     /// Returns the verdict on a part that is known not to work.
-    pub fn failure(&self, part: Part) -> Option<&Verdict> {
+    pub fn failure(&self, part: NodePart) -> Option<&PartVerdict> {
         self.health()?.parts.get(&part).filter(|verdict| verdict.readiness.failure().is_some())
     }
 
@@ -356,7 +366,7 @@ impl Node {
     }
 
     /// Returns `None` for a worker, and for a node that has not reported.
-    pub fn api_server(&self) -> Option<&Readiness> {
+    pub fn api_server(&self) -> Option<&PartReadiness> {
         self.report.as_ref().ok()?.api_server.as_ref()
     }
 

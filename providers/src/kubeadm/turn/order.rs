@@ -18,29 +18,29 @@ pub enum Precedence {
 
 impl Precedence {
     /// `is_broken` is true if any of the node's own parts does not work.
-    pub fn of(attempt: Attempt, is_api_server_down: bool, is_broken: bool) -> Precedence {
+    pub fn of(attempt: NodeAttempt, is_api_server_down: bool, is_broken: bool) -> Precedence {
         match (attempt, is_api_server_down) {
-            (Attempt::Resumed, true) => Precedence::DownAndResumed,
-            (Attempt::First, true) => Precedence::Down,
-            (Attempt::Resumed, false) => Precedence::Resumed,
-            (Attempt::First, false) if is_broken => Precedence::Broken,
-            (Attempt::First, false) => Precedence::Healthy,
+            (NodeAttempt::Resumed, true) => Precedence::DownAndResumed,
+            (NodeAttempt::First, true) => Precedence::Down,
+            (NodeAttempt::Resumed, false) => Precedence::Resumed,
+            (NodeAttempt::First, false) if is_broken => Precedence::Broken,
+            (NodeAttempt::First, false) => Precedence::Healthy,
         }
     }
 }
 
 /// Whether an earlier run has begun a node's change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Attempt {
+pub enum NodeAttempt {
     /// Whatever is broken on the node was broken before.
     First,
     /// The change itself may have broken the node.
     Resumed,
 }
 
-impl Attempt {
+impl NodeAttempt {
     /// Returns the attempt at a change that an earlier run may have left unfinished.
-    pub fn resumed_if(is_unfinished: bool) -> Attempt {
-        if is_unfinished { Attempt::Resumed } else { Attempt::First }
+    pub fn resumed_if(is_unfinished: bool) -> NodeAttempt {
+        if is_unfinished { NodeAttempt::Resumed } else { NodeAttempt::First }
     }
 }

@@ -12,7 +12,7 @@ use crate::kubeadm::commands::node;
 use crate::kubeadm::commands::programs::Programs;
 use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::in_effect;
-use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST};
 
@@ -33,7 +33,7 @@ pub(crate) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
     // The old process is still ready for a while, so only one newer than the manifest counts.
     let process = node::process_since(host, &[API_SERVER, &flag], Some(MANIFEST));
     let mut steps = Vec::from_iter(until_another_is_ready(host, nodes));
-    steps.push(startup::gate(host, Stop::of(Programs::of([Component::ApiServer]))));
+    steps.push(startup::gate(host, NodeStop::of(Programs::of([Component::ApiServer]))));
     steps.push(edit.with_etcd_servers(servers.to_owned()).step(host));
     steps.push(wait(host, READY, "the new API server is ready", vec![process, readiness(host)]));
     steps

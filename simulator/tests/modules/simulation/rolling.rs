@@ -133,7 +133,7 @@ impl Run {
             conditions: rolling::WAITS,
         };
         let mut approved: Vec<String> = (plan.test_pods.iter().cloned())
-            .chain(plan.turns.iter().flat_map(rolling::Turn::steps))
+            .chain(plan.turns.iter().flat_map(rolling::RestartTurn::steps))
             .chain(plan.health_check.clone())
             .map(|step| step.op.to_string())
             .collect();

@@ -12,10 +12,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::cordon::{self, Ready, Scheduling};
-use super::pods::{Pod, Pods};
+use super::pods::{EvictedPod, Pods};
 use crate::kube_formats::node_marks::NodeMarks;
 use crate::kube_formats::taint::TaintChange;
-use crate::kubeadm::api::client::{self, Client, Route};
+use crate::kubeadm::api::client::{self, ApiRoute, Client};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::api::response::{object_in, response_body, why_unusable};
@@ -90,7 +90,7 @@ impl NodeEdit {
     }
 
     /// Changes the Node object of a node with these pods, and returns the pods to evict then.
-    pub fn edit(&self, node: &mut Json, pods: &[Json]) -> Vec<Pod> {
+    pub fn edit(&self, node: &mut Json, pods: &[Json]) -> Vec<EvictedPod> {
         match self {
             NodeEdit::Drain(_) => {
                 cordon::begin(node, pods);
@@ -152,8 +152,8 @@ impl NodeEdit {
 }
 
 /// (kubernetes.io: "API-initiated Eviction")
-async fn evict(client: &Client<'_>, pod: &Pod) -> Result<(), String> {
-    let Pod { namespace, name, uid, .. } = pod;
+async fn evict(client: &Client<'_>, pod: &EvictedPod) -> Result<(), String> {
+    let EvictedPod { namespace, name, uid, .. } = pod;
     let eviction = json!({
         "apiVersion": "policy/v1",
         "kind": "Eviction",
@@ -180,7 +180,7 @@ fn is_due_to_budget(body: &[u8]) -> bool {
 }
 
 async fn get(caller: &Caller, path: String) -> Result<Reply, WorldError> {
-    caller.answer(&client::get(&caller.host, Route::Own, &path).query).await
+    caller.answer(&client::get(&caller.host, ApiRoute::Own, &path).query).await
 }
 
 async fn read_node(caller: &Caller, name: &str) -> Result<Option<Json>, String> {

@@ -17,7 +17,7 @@ use super::request;
 
 pub use self::api::NodeEdit;
 pub(crate) use self::api::{NodeQuery, decode};
-pub use self::pods::Pod;
+pub use self::pods::EvictedPod;
 pub(crate) use self::pods::Pods;
 
 /// The deadline of a drain.

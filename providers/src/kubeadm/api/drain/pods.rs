@@ -15,14 +15,14 @@ const TEST_PROGRAMS: [&str; 2] = ["kube-proxy", "kube-scheduler"];
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Pods {
     /// The pods that a drain evicts and waits for.
-    pub to_evict: Vec<Pod>,
+    pub to_evict: Vec<EvictedPod>,
     /// The image of a Kubernetes program that runs on the node.
     pub test_image: Option<String>,
 }
 
 /// A pod that a drain evicts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Pod {
+pub struct EvictedPod {
     pub(super) namespace: String,
     pub(super) name: String,
     /// Its UID. A StatefulSet gives its name to its replacement.
@@ -41,7 +41,7 @@ impl Pods {
     pub fn of(node: &Json, pods: &[Json], budgets: &[Json]) -> Pods {
         let to_evict = pods.iter().filter(|pod| must_leave(node, pod));
         Pods {
-            to_evict: to_evict.map(|pod| Pod::of(pod, budgets)).collect(),
+            to_evict: to_evict.map(|pod| EvictedPod::of(pod, budgets)).collect(),
             test_image: pods.iter().find_map(test_image),
         }
     }
@@ -58,12 +58,12 @@ impl Pods {
 
     /// Names each disruption budget that allows no eviction now, with its pods.
     pub fn blockers(&self) -> Vec<String> {
-        let mut by_budget: BTreeMap<String, Vec<&Pod>> = BTreeMap::new();
+        let mut by_budget: BTreeMap<String, Vec<&EvictedPod>> = BTreeMap::new();
         for pod in self.to_evict.iter().filter(|pod| !pod.is_terminating) {
             let Some(budget) = &pod.blocked_by else { continue };
             by_budget.entry(format!("{}/{budget}", pod.namespace)).or_default().push(pod);
         }
-        let describe = |(budget, pods): (String, Vec<&Pod>)| {
+        let describe = |(budget, pods): (String, Vec<&EvictedPod>)| {
             format!("the disruption budget {budget} allows no eviction of {}", names(pods))
         };
         by_budget.into_iter().map(describe).collect()
@@ -84,13 +84,13 @@ impl Pods {
     }
 }
 
-impl Pod {
-    fn of(pod: &Json, budgets: &[Json]) -> Pod {
+impl EvictedPod {
+    fn of(pod: &Json, budgets: &[Json]) -> EvictedPod {
         let metadata = &pod["metadata"];
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let mut volumes = elements(&pod["spec"]["volumes"]);
         let budget = budgets.iter().find(|budget| blocks(budget, pod));
-        Pod {
+        EvictedPod {
             namespace: text(&metadata["namespace"]),
             name: text(&metadata["name"]),
             uid: text(&metadata["uid"]),
@@ -109,7 +109,7 @@ impl Pod {
     }
 }
 
-pub(super) fn names<'p>(pods: impl IntoIterator<Item = &'p Pod>) -> String {
+pub(super) fn names<'p>(pods: impl IntoIterator<Item = &'p EvictedPod>) -> String {
     let names = pods.into_iter().map(|pod| format!("{}/{}", pod.namespace, pod.name));
     names.collect::<Vec<_>>().join(", ")
 }

@@ -10,12 +10,12 @@ use crate::attrs;
 use crate::host::facts::Facts;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::binaries;
-use crate::kubeadm::observe::health::Readiness;
+use crate::kubeadm::observe::health::PartReadiness;
 use crate::kubeadm::resource::cluster::{ControlPlaneAttrs, KIND as CLUSTER};
 use crate::kubeadm::resource::node_config::version_checks::{check_skew, list, parse};
 use crate::kubeadm::resource::node_config::versions::{NodeVersions, upgrades_components};
 use crate::kubeadm::resource::readiness::NewNode;
-use crate::kubeadm::status::{Kubernetes, Node};
+use crate::kubeadm::status::{Kubernetes, ReportedNode};
 
 /// Returns the errors and warnings about the upgrades of a plan. A plan without one asks nothing.
 pub async fn check(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
@@ -136,21 +136,21 @@ impl<'p> Upgrade<'p> {
 }
 
 /// Describes the first part that is not known to work. The later ones may only follow from it.
-fn first_problem(node: &Node) -> Option<String> {
+fn first_problem(node: &ReportedNode) -> Option<String> {
     let name = &node.name;
     let report = match &node.report {
         Ok(report) => report,
         Err(why) => return Some(format!("{name} cannot be checked: {why}")),
     };
-    if let Some(Readiness::NotReady(why)) = &report.api_server {
+    if let Some(PartReadiness::NotReady(why)) = &report.api_server {
         return Some(format!("the API server on {name} is not ready: {why}"));
     }
     report.health.parts.iter().find_map(|(part, verdict)| {
         let part = part.name();
         match &verdict.readiness {
-            Readiness::Ready => None,
-            Readiness::NotReady(why) => Some(format!("{name} fails the check `{part}`: {why}")),
-            Readiness::Unknown(why) => {
+            PartReadiness::Ready => None,
+            PartReadiness::NotReady(why) => Some(format!("{name} fails the check `{part}`: {why}")),
+            PartReadiness::Unknown(why) => {
                 Some(format!("the check `{part}` got no answer on {name}: {why}"))
             }
         }

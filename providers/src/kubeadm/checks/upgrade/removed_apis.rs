@@ -10,7 +10,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::{Host, Look, Reply};
 
 use crate::kube_formats::version::KubernetesVersion;
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::resource::node_config::version_checks::list;
 use crate::kubelet::failure_log::plain;
 
@@ -28,7 +28,7 @@ pub(crate) async fn warnings(
     let mut unread = Vec::new();
     // One at a time, because each response has several megabytes.
     for host in hosts {
-        let query = client::get(host, Route::Own, "/metrics").query;
+        let query = client::get(host, ApiRoute::Own, "/metrics").query;
         let replies = look.ask(host, vec![query]).await.unwrap_or_default();
         match replies.first().and_then(|reply| removed_in(reply, to)) {
             Some(apis) => removed.extend(apis),

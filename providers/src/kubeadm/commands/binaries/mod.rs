@@ -127,7 +127,7 @@ pub fn writes_unit(op: &Op) -> bool {
 }
 
 /// SHA-256 checksums by path.
-pub(crate) type Digests = BTreeMap<String, String>;
+pub(crate) type FileDigests = BTreeMap<String, String>;
 
 /// Returns the active binaries and the kubelet's unit, in the order in which to restore them.
 pub(crate) fn installed_files() -> Vec<String> {

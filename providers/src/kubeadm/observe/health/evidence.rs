@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_engine::world::{Ending, ProcessOf, Query, Runs};
 
-use super::{Readiness, UNTIL_REPORTS_ARE_CURRENT, Verdict};
+use super::{PartReadiness, PartVerdict, UNTIL_REPORTS_ARE_CURRENT};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubelet::failure_log::quotes;
@@ -26,13 +26,14 @@ pub(crate) fn query_of(component: Component, node: &str) -> Query {
 }
 
 /// Adds what `runs` show to the verdict on a program that is not known to work.
-pub(crate) fn explain(verdict: &mut Verdict, runs: &Runs) {
-    if verdict.readiness == Readiness::Ready || verdict.cause.is_some() {
+pub(crate) fn explain(verdict: &mut PartVerdict, runs: &Runs) {
+    if verdict.readiness == PartReadiness::Ready || verdict.cause.is_some() {
         return;
     }
     // The query has only timed out, which by itself proves nothing.
     if let Some(stall) = runs.process.and_then(|process| process.stall) {
-        verdict.readiness = Readiness::NotReady(format!("its process {}", quotes::of_stall(stall)));
+        verdict.readiness =
+            PartReadiness::NotReady(format!("its process {}", quotes::of_stall(stall)));
     }
     verdict.evidence = facts(runs);
 }

@@ -24,7 +24,7 @@ use crate::kubeadm::api::request;
 const LIMIT: Duration = Duration::from_secs(420);
 
 #[derive(Serialize, Deserialize)]
-enum Awaited {
+enum GateWait {
     KubernetesWorks { excused: Parts },
 }
 
@@ -32,7 +32,7 @@ enum Awaited {
 /// no parts.
 pub fn until_works(host: &Host, excused: &Parts) -> Step {
     let wait = Op::Await {
-        condition: json!(Awaited::KubernetesWorks { excused: excused.clone() }),
+        condition: json!(GateWait::KubernetesWorks { excused: excused.clone() }),
         what: "Kubernetes works on the node".to_owned(),
         asks: vec![request::ask(host, &Purpose::Gate)],
         progress: Vec::new(),
@@ -49,7 +49,7 @@ pub fn is_gate(step: &Step) -> bool {
 
 fn excused_by(step: &Step) -> Option<Parts> {
     let Op::Await { condition, .. } = &step.op else { return None };
-    let Awaited::KubernetesWorks { excused } = Awaited::deserialize(condition).ok()?;
+    let GateWait::KubernetesWorks { excused } = GateWait::deserialize(condition).ok()?;
     Some(excused)
 }
 

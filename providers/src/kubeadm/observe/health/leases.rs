@@ -24,7 +24,7 @@ const RESTART_SECONDS: u64 = 60;
 
 /// A `Lease` object. Its times are by the clock of the holder.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Lease {
+pub(crate) struct LeaderLease {
     /// `HOSTNAME_UUID`, or empty once it has been released.
     holder: String,
     acquired: i64,
@@ -68,11 +68,11 @@ pub(crate) fn until_renewed(pod: &Fields) -> Duration {
     Duration::from_secs(seconds.unwrap_or(RETRY_SECONDS).min(MAX_RETRY_SECONDS) + 1)
 }
 
-impl Lease {
-    pub fn of(reply: &Reply) -> Option<Lease> {
+impl LeaderLease {
+    pub fn of(reply: &Reply) -> Option<LeaderLease> {
         let object = object_in(reply)?;
         let spec = &object["spec"];
-        Some(Lease {
+        Some(LeaderLease {
             holder: spec["holderIdentity"].as_str().unwrap_or_default().to_owned(),
             acquired: unix_time(&spec["acquireTime"])?,
             renewed: unix_time(&spec["renewTime"])?,
@@ -87,7 +87,7 @@ impl Lease {
     }
 
     /// Returns true if it was renewed after an `earlier` reading. That needs no clock.
-    pub fn is_renewed_since(&self, earlier: &Lease) -> bool {
+    pub fn is_renewed_since(&self, earlier: &LeaderLease) -> bool {
         !self.holder.is_empty() && self.renewed != earlier.renewed
     }
 
@@ -147,7 +147,7 @@ mod tests {
     #[test]
     fn election_after_a_restart_is_no_outage_unless_the_last_leader_failed_at_once() {
         for (acquired, age, awaits) in [(10, 20, true), (10, 200, false), (98, 20, false)] {
-            let lease = Lease { holder: "cp0_1".into(), acquired, renewed: 100, seconds: 15 };
+            let lease = LeaderLease { holder: "cp0_1".into(), acquired, renewed: 100, seconds: 15 };
             assert_eq!(lease.awaits_election(Duration::from_secs(age)), awaits, "{acquired} {age}");
         }
     }
@@ -163,7 +163,7 @@ mod tests {
             ("cp0_1", 10, Ending::Status(2), 101, false),
             ("cp0_1", 98, Ending::StoppedByKubelet, 101, false),
         ] {
-            let lease = Lease { holder: holder.into(), acquired, renewed: 100, seconds: 15 };
+            let lease = LeaderLease { holder: holder.into(), acquired, renewed: 100, seconds: 15 };
             let run = EndedRun { ending, ago: Duration::from_secs(120 - ended), log: Vec::new() };
             assert_eq!(lease.has_ended(&run, "cp0", 120), is_certain, "{lease:?} {run:?}");
         }

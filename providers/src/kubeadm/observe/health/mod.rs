@@ -40,16 +40,16 @@ const UNTIL_REPORTS_ARE_CURRENT: Duration = Duration::from_secs(60);
 
 /// Something that has to work on a node. A part can be the cause of a failure of a later one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Part {
+pub enum NodePart {
     /// The kubelet responds.
     Kubelet,
     /// The node's API server passes its probes, and the kubelet finds it ready.
     ApiServer,
     /// The control plane endpoint answers from the node.
     Endpoint,
-    /// Like [`Part::ApiServer`], and its credentials would let it lead.
+    /// Like [`NodePart::ApiServer`], and its credentials would let it lead.
     ControllerManager,
-    /// Like [`Part::ControllerManager`].
+    /// Like [`NodePart::ControllerManager`].
     Scheduler,
     /// The Node object is ready, or only lacks a CNI that nobody has installed.
     Node,
@@ -62,70 +62,70 @@ pub enum Part {
 }
 
 /// A set of parts.
-pub type Parts = BTreeSet<Part>;
+pub type Parts = BTreeSet<NodePart>;
 
-impl Part {
+impl NodePart {
     /// All parts, in order.
-    pub const ALL: [Part; 9] = [
-        Part::Kubelet,
-        Part::ApiServer,
-        Part::Endpoint,
-        Part::ControllerManager,
-        Part::Scheduler,
-        Part::Node,
-        Part::Resources,
-        Part::Controllers,
-        Part::Scheduling,
+    pub const ALL: [NodePart; 9] = [
+        NodePart::Kubelet,
+        NodePart::ApiServer,
+        NodePart::Endpoint,
+        NodePart::ControllerManager,
+        NodePart::Scheduler,
+        NodePart::Node,
+        NodePart::Resources,
+        NodePart::Controllers,
+        NodePart::Scheduling,
     ];
 
     /// Returns its name in messages, in JSON and in attributes.
     pub fn name(self) -> &'static str {
         match self {
-            Part::Kubelet => "kubelet",
-            Part::ApiServer => Component::ApiServer.name(),
-            Part::Endpoint => "endpoint",
-            Part::ControllerManager => Component::ControllerManager.name(),
-            Part::Scheduler => Component::Scheduler.name(),
-            Part::Node => "node",
-            Part::Resources => "resources",
-            Part::Controllers => "controllers",
-            Part::Scheduling => "scheduling",
+            NodePart::Kubelet => "kubelet",
+            NodePart::ApiServer => Component::ApiServer.name(),
+            NodePart::Endpoint => "endpoint",
+            NodePart::ControllerManager => Component::ControllerManager.name(),
+            NodePart::Scheduler => Component::Scheduler.name(),
+            NodePart::Node => "node",
+            NodePart::Resources => "resources",
+            NodePart::Controllers => "controllers",
+            NodePart::Scheduling => "scheduling",
         }
     }
 
-    /// Returns the part with this [name](Part::name).
-    pub fn named(name: &str) -> Option<Part> {
-        Part::ALL.into_iter().find(|part| part.name() == name)
+    /// Returns the part with this [name](NodePart::name).
+    pub fn named(name: &str) -> Option<NodePart> {
+        NodePart::ALL.into_iter().find(|part| part.name() == name)
     }
 
     /// Returns true if the part belongs to the cluster, so that its failure says nothing about the
     /// node that observes it.
     pub fn is_shared(self) -> bool {
-        matches!(self, Part::Endpoint | Part::Controllers | Part::Scheduling)
+        matches!(self, NodePart::Endpoint | NodePart::Controllers | NodePart::Scheduling)
     }
 
     /// Returns the part that stands for a component's process.
-    pub(crate) fn of(component: Component) -> Part {
+    pub(crate) fn of(component: Component) -> NodePart {
         match component {
-            Component::ApiServer => Part::ApiServer,
-            Component::ControllerManager => Part::ControllerManager,
-            Component::Scheduler => Part::Scheduler,
+            Component::ApiServer => NodePart::ApiServer,
+            Component::ControllerManager => NodePart::ControllerManager,
+            Component::Scheduler => NodePart::Scheduler,
         }
     }
 
     /// Returns the part that stands for a component's lease. API servers elect no leader.
-    pub(crate) fn lease_of(component: Component) -> Option<Part> {
+    pub(crate) fn lease_of(component: Component) -> Option<NodePart> {
         match component {
             Component::ApiServer => None,
-            Component::ControllerManager => Some(Part::Controllers),
-            Component::Scheduler => Some(Part::Scheduling),
+            Component::ControllerManager => Some(NodePart::Controllers),
+            Component::Scheduler => Some(NodePart::Scheduling),
         }
     }
 }
 
 /// Whether a part works.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Readiness {
+pub enum PartReadiness {
     /// It does.
     Ready,
     /// It does not, for this reason.
@@ -134,54 +134,55 @@ pub enum Readiness {
     Unknown(String),
 }
 
-impl Readiness {
+impl PartReadiness {
     /// Interprets an API server's response to `/readyz`.
-    fn of(reply: &Reply) -> Readiness {
+    fn of(reply: &Reply) -> PartReadiness {
         match reply {
-            Reply::Http { status: 200, .. } => Readiness::Ready,
+            Reply::Http { status: 200, .. } => PartReadiness::Ready,
             _ if client::lacks_rbac_rules(reply) => {
-                Readiness::NotReady("it has not loaded its RBAC rules from etcd".to_owned())
+                PartReadiness::NotReady("it has not loaded its RBAC rules from etcd".to_owned())
             }
             Reply::Http { status: 401, .. } => {
-                Readiness::Unknown(format!("it rejects {ADMIN_CONF} with status 401"))
+                PartReadiness::Unknown(format!("it rejects {ADMIN_CONF} with status 401"))
             }
-            Reply::Http { status, body } => {
-                Readiness::NotReady(format!("/readyz returns {}", probes::describe(*status, body)))
-            }
-            Reply::Absent => Readiness::NotReady("it is not listening".to_owned()),
-            _ => Readiness::unknown(reply),
+            Reply::Http { status, body } => PartReadiness::NotReady(format!(
+                "/readyz returns {}",
+                probes::describe(*status, body)
+            )),
+            Reply::Absent => PartReadiness::NotReady("it is not listening".to_owned()),
+            _ => PartReadiness::unknown(reply),
         }
     }
 
     /// Says why a reply does not have what was asked for.
-    fn unknown(reply: &Reply) -> Readiness {
-        Readiness::Unknown(why_unusable(reply))
+    fn unknown(reply: &Reply) -> PartReadiness {
+        PartReadiness::Unknown(why_unusable(reply))
     }
 
     /// Returns the reason, if the part is known not to work.
     pub fn failure(&self) -> Option<&str> {
         match self {
-            Readiness::NotReady(why) => Some(why),
-            Readiness::Ready | Readiness::Unknown(_) => None,
+            PartReadiness::NotReady(why) => Some(why),
+            PartReadiness::Ready | PartReadiness::Unknown(_) => None,
         }
     }
 }
 
 /// A cause that no amount of waiting removes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Cause {
+pub enum LastingCause {
     /// The component rejects the kubelet's anonymous probes, so the kubelet will kill it.
     ProbeRejected,
     /// The component starts its work once it is elected, and fails at that.
     ExitsAsLeader,
 }
 
-impl Cause {
+impl LastingCause {
     /// Returns what to do about it.
     pub fn advice(self) -> &'static str {
         match self {
-            Cause::ProbeRejected => ANONYMOUS_PROBES,
-            Cause::ExitsAsLeader => {
+            LastingCause::ProbeRejected => ANONYMOUS_PROBES,
+            LastingCause::ExitsAsLeader => {
                 "Correct what its log names. A node on standby can have the same fault, which \
                  shows only once that node is elected."
             }
@@ -191,26 +192,26 @@ impl Cause {
 
 /// What is known about one part.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Verdict {
+pub struct PartVerdict {
     /// Whether it works.
-    pub readiness: Readiness,
+    pub readiness: PartReadiness,
     /// The cause of its failure, if that is certain.
-    pub cause: Option<Cause>,
+    pub cause: Option<LastingCause>,
     /// What the host knows about its failure, most telling first. Each is a sentence without its
     /// period.
     pub evidence: Vec<String>,
 }
 
-impl From<Readiness> for Verdict {
-    fn from(readiness: Readiness) -> Verdict {
-        Verdict { readiness, cause: None, evidence: Vec::new() }
+impl From<PartReadiness> for PartVerdict {
+    fn from(readiness: PartReadiness) -> PartVerdict {
+        PartVerdict { readiness, cause: None, evidence: Vec::new() }
     }
 }
 
-impl Verdict {
+impl PartVerdict {
     /// Returns the reason and the best evidence in one line, or `None` if the part works.
     pub fn summary(&self) -> Option<String> {
-        let (Readiness::NotReady(why) | Readiness::Unknown(why)) = &self.readiness else {
+        let (PartReadiness::NotReady(why) | PartReadiness::Unknown(why)) = &self.readiness else {
             return None;
         };
         Some(match self.evidence.first() {
@@ -228,7 +229,7 @@ pub struct NodeHealth {
     /// The URL of the control plane endpoint.
     pub endpoint: Option<String>,
     /// Whether its API server serves, and will be left running. `None` without a manifest.
-    pub api_server: Option<Readiness>,
+    pub api_server: Option<PartReadiness>,
     /// True if a CNI has put its configuration on the host.
     pub has_cni_config: bool,
     /// True while `kubeadm init` has not succeeded on it.
@@ -236,7 +237,7 @@ pub struct NodeHealth {
     /// What earlier runs have left unfinished on it.
     pub unfinished: UnfinishedChanges,
     /// The parts that the node has.
-    pub parts: BTreeMap<Part, Verdict>,
+    pub parts: BTreeMap<NodePart, PartVerdict>,
 }
 
 /// Observes a node. See [`NodeHealth::of`].
@@ -257,8 +258,8 @@ impl NodeHealth {
     }
 
     /// Returns true if a part is known to work.
-    pub fn works(&self, part: Part) -> bool {
-        self.parts.get(&part).is_some_and(|verdict| verdict.readiness == Readiness::Ready)
+    pub fn works(&self, part: NodePart) -> bool {
+        self.parts.get(&part).is_some_and(|verdict| verdict.readiness == PartReadiness::Ready)
     }
 }
 
@@ -275,10 +276,10 @@ mod tests {
     fn failed_query_does_not_count_as_not_ready() {
         let http = |status| Reply::Http { status, body: b"".as_slice().into() };
         for reply in [http(401), Reply::failed("timed out"), Reply::Value("no file".into())] {
-            assert!(matches!(Readiness::of(&reply), Readiness::Unknown(_)), "{reply:?}");
+            assert!(matches!(PartReadiness::of(&reply), PartReadiness::Unknown(_)), "{reply:?}");
         }
         for reply in [http(403), http(500), Reply::Absent] {
-            assert!(matches!(Readiness::of(&reply), Readiness::NotReady(_)), "{reply:?}");
+            assert!(matches!(PartReadiness::of(&reply), PartReadiness::NotReady(_)), "{reply:?}");
         }
     }
 }

@@ -3,8 +3,8 @@
 use quorate_engine::world::{Host, Look, Reply};
 use serde_json::Value as Json;
 
-use super::{NodeHealth, Part, Readiness, unix_time};
-use crate::kubeadm::api::client::{self, Route};
+use super::{NodeHealth, NodePart, PartReadiness, unix_time};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::drain::cordon::{Cordon, Scheduling};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::elements;
@@ -20,11 +20,11 @@ pub struct NodeObject {
     /// Its name.
     pub name: String,
     /// Its condition `Ready`.
-    pub readiness: Readiness,
+    pub readiness: PartReadiness,
     /// True if it is not ready because its container runtime has no pod network.
     pub lacks_network: bool,
     /// Whether it is free of the conditions under which the kubelet evicts pods.
-    pub resources: Readiness,
+    pub resources: PartReadiness,
     /// True if it accepts no new pods.
     pub is_cordoned: bool,
     /// True if Quorate has cordoned it for a drain.
@@ -46,9 +46,11 @@ impl NodeObject {
         let ready = condition("Ready");
         let message = text(&ready["message"]);
         let readiness = match text(&ready["status"]).as_str() {
-            "True" => Readiness::Ready,
-            "" => Readiness::NotReady("its kubelet has never reported".to_owned()),
-            status => Readiness::NotReady(format!("its condition Ready is {status} ({message})")),
+            "True" => PartReadiness::Ready,
+            "" => PartReadiness::NotReady("its kubelet has never reported".to_owned()),
+            status => {
+                PartReadiness::NotReady(format!("its condition Ready is {status} ({message})"))
+            }
         };
         let pressure = PRESSURES.into_iter().find(|kind| condition(kind)["status"] == "True");
         let version = object["status"]["nodeInfo"]["kubeletVersion"].as_str();
@@ -57,8 +59,8 @@ impl NodeObject {
             readiness,
             // Several errors are listed in brackets, and then the network is not the only one.
             lacks_network: message.contains(NO_NETWORK) && !message.starts_with('['),
-            resources: pressure.map_or(Readiness::Ready, |kind| {
-                Readiness::NotReady(format!("it has {kind}, so its kubelet evicts pods"))
+            resources: pressure.map_or(PartReadiness::Ready, |kind| {
+                PartReadiness::NotReady(format!("it has {kind}, so its kubelet evicts pods"))
             }),
             is_cordoned: object["spec"]["unschedulable"] == true,
             is_cordoned_by_quorate: Scheduling::of(object).cordon == Some(Cordon::Quorate),
@@ -73,19 +75,19 @@ impl NodeHealth {
     pub(crate) fn add_object(&mut self, object: Option<&NodeObject>) {
         let Some(object) = object else {
             let why = "the API has no Node object of that name".to_owned();
-            return self.add_without_object(Readiness::NotReady(why));
+            return self.add_without_object(PartReadiness::NotReady(why));
         };
         // A new cluster has no CNI, and may need another setting before one can be installed.
         let awaits_cni = object.lacks_network && !self.has_cni_config;
-        let readiness = if awaits_cni { Readiness::Ready } else { object.readiness.clone() };
-        self.parts.insert(Part::Node, readiness.into());
-        self.parts.insert(Part::Resources, object.resources.clone().into());
+        let readiness = if awaits_cni { PartReadiness::Ready } else { object.readiness.clone() };
+        self.parts.insert(NodePart::Node, readiness.into());
+        self.parts.insert(NodePart::Resources, object.resources.clone().into());
     }
 
-    pub(crate) fn add_without_object(&mut self, readiness: Readiness) {
-        self.parts.insert(Part::Node, readiness.into());
-        let unknown = Readiness::Unknown("its Node object was not read".to_owned());
-        self.parts.insert(Part::Resources, unknown.into());
+    pub(crate) fn add_without_object(&mut self, readiness: PartReadiness) {
+        self.parts.insert(NodePart::Node, readiness.into());
+        let unknown = PartReadiness::Unknown("its Node object was not read".to_owned());
+        self.parts.insert(NodePart::Resources, unknown.into());
     }
 }
 
@@ -97,7 +99,7 @@ impl NodeHealth {
 pub(crate) async fn list(
     look: &dyn Look,
     host: &Host,
-    route: Route,
+    route: ApiRoute,
     name: Option<&str>,
 ) -> Result<Vec<NodeObject>, String> {
     let get = |path: String| {

@@ -10,14 +10,15 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::leases::{self, Lease};
+use super::leases::{self, LeaderLease};
 use super::nodes::NodeObject;
 use super::{
-    Cause, NodeHealth, Part, Readiness, UnfinishedChanges, Verdict, evidence, probes, unix_time,
+    LastingCause, NodeHealth, NodePart, PartReadiness, PartVerdict, UnfinishedChanges, evidence,
+    probes, unix_time,
 };
 use crate::kube_formats::container::Container;
 use crate::kube_formats::fields::{self, Fields};
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::kubeconfig::Kubeconfig;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::api::response::{object_in, why_unusable};
@@ -104,7 +105,9 @@ pub(crate) async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHea
     )?;
     let endpoint = match endpoint {
         // The same request works at the node's own API server, so the query is not what has failed.
-        Readiness::Unknown(why) if api_server == Some(Readiness::Ready) => Readiness::NotReady(why),
+        PartReadiness::Unknown(why) if api_server == Some(PartReadiness::Ready) => {
+            PartReadiness::NotReady(why)
+        }
         endpoint => endpoint,
     };
     let mut health = NodeHealth {
@@ -114,7 +117,7 @@ pub(crate) async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHea
         has_cni_config,
         is_initializing,
         unfinished,
-        parts: [(Part::Endpoint, endpoint.into()), (Part::Kubelet, kubelet)].into(),
+        parts: [(NodePart::Endpoint, endpoint.into()), (NodePart::Kubelet, kubelet)].into(),
     };
     observer.add_node(&mut health).await?;
     if observer.is_control_plane {
@@ -125,12 +128,12 @@ pub(crate) async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHea
 
 impl NodeHealth {
     /// Returns a way from the node to an API server that answers.
-    pub(crate) fn route(&self, is_control_plane: bool) -> Option<Route> {
-        if self.api_server == Some(Readiness::Ready) {
-            return Some(Route::Own);
+    pub(crate) fn route(&self, is_control_plane: bool) -> Option<ApiRoute> {
+        if self.api_server == Some(PartReadiness::Ready) {
+            return Some(ApiRoute::Own);
         }
         let kubeconfig = if is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
-        self.works(Part::Endpoint).then(|| Route::Kubeconfig(kubeconfig.to_owned()))
+        self.works(NodePart::Endpoint).then(|| ApiRoute::Kubeconfig(kubeconfig.to_owned()))
     }
 }
 
@@ -175,7 +178,7 @@ impl Observer {
         })
     }
 
-    async fn get(&self, route: Route, path: &str) -> Result<Reply, WorldError> {
+    async fn get(&self, route: ApiRoute, path: &str) -> Result<Reply, WorldError> {
         self.caller.answer(&client::get(&self.caller.host, route, path).query).await
     }
 
@@ -199,18 +202,18 @@ impl Observer {
         Ok(names.iter().any(|name| CNI_EXTENSIONS.iter().any(|ending| name.ends_with(ending))))
     }
 
-    async fn api_server(&self) -> Result<Option<Readiness>, WorldError> {
+    async fn api_server(&self) -> Result<Option<PartReadiness>, WorldError> {
         if !self.pods.contains_key(&Component::ApiServer) {
             return Ok(None);
         }
         let reply = self.caller.answer(&client::readiness(&self.caller.host).query).await?;
-        Ok(Some(Readiness::of(&reply)))
+        Ok(Some(PartReadiness::of(&reply)))
     }
 
     /// A worker only opens a connection. Its Node shows whether the kubelet gets any further.
-    async fn endpoint(&self) -> Result<Readiness, WorldError> {
+    async fn endpoint(&self) -> Result<PartReadiness, WorldError> {
         let Some(endpoint) = self.endpoint.as_deref().and_then(Endpoint::parse) else {
-            return Ok(Readiness::Unknown("the node's kubeconfig names no server".to_owned()));
+            return Ok(PartReadiness::Unknown("the node's kubeconfig names no server".to_owned()));
         };
         let query = Query::Connections { to: vec![(endpoint.host, endpoint.port)] };
         let connection = match ask(&self.caller, query).await? {
@@ -219,53 +222,54 @@ impl Observer {
         };
         match connection {
             Some(Connection::Refused) => {
-                return Ok(Readiness::NotReady("Connection refused".to_owned()));
+                return Ok(PartReadiness::NotReady("Connection refused".to_owned()));
             }
             // An overloaded host can miss that short timeout, which must not look like an outage.
             Some(Connection::Failed(why)) if self.is_control_plane => {
-                let reply = self.get(Route::Kubeconfig(ADMIN_CONF.to_owned()), "/readyz").await?;
+                let reply =
+                    self.get(ApiRoute::Kubeconfig(ADMIN_CONF.to_owned()), "/readyz").await?;
                 let has_answered = matches!(reply, Reply::Http { .. });
                 return Ok(if has_answered {
-                    Readiness::of(&reply)
+                    PartReadiness::of(&reply)
                 } else {
-                    Readiness::NotReady(why)
+                    PartReadiness::NotReady(why)
                 });
             }
-            Some(Connection::Failed(why)) => return Ok(Readiness::NotReady(why)),
-            Some(Connection::Open) if !self.is_control_plane => return Ok(Readiness::Ready),
+            Some(Connection::Failed(why)) => return Ok(PartReadiness::NotReady(why)),
+            Some(Connection::Open) if !self.is_control_plane => return Ok(PartReadiness::Ready),
             Some(Connection::Open | Connection::Unknown) | None => {}
         }
         let kubeconfig = if self.is_control_plane { ADMIN_CONF } else { KUBELET_CONF };
-        let route = Route::Kubeconfig(kubeconfig.to_owned());
+        let route = ApiRoute::Kubeconfig(kubeconfig.to_owned());
         let mut reply = self.get(route.clone(), "/readyz").await?;
         // A load balancer takes a while to drop a backend, and clients retry too.
-        if Readiness::of(&reply) != Readiness::Ready {
+        if PartReadiness::of(&reply) != PartReadiness::Ready {
             reply = self.get(route, "/readyz").await?;
         }
         Ok(match reply {
             // A load balancer without a backend does that.
-            Reply::Absent => Readiness::NotReady("it closes the connection".to_owned()),
+            Reply::Absent => PartReadiness::NotReady("it closes the connection".to_owned()),
             // Every client with the cluster's CA fails in the same way.
             Reply::Failed(failure) if failure.kind.is_certificate_error() => {
-                Readiness::NotReady(failure.message)
+                PartReadiness::NotReady(failure.message)
             }
-            reply => Readiness::of(&reply),
+            reply => PartReadiness::of(&reply),
         })
     }
 
-    async fn kubelet(&self) -> Result<Verdict, WorldError> {
+    async fn kubelet(&self) -> Result<PartVerdict, WorldError> {
         let mut verdict = match probes::kubelet_url(&self.kubelet_settings) {
             Some(url) => {
                 let reply = self.caller.answer(&Query::Http { url: url.clone() }).await?;
                 probes::verdict(&url, &reply)
             }
             None => match ask(&self.caller, Query::Unit { name: KUBELET.to_owned() }).await? {
-                Reply::Unit(unit) if unit.active == "active" => Readiness::Ready.into(),
-                Reply::Unit(_) => Readiness::NotReady("it is not running".to_owned()).into(),
-                _ => Readiness::Unknown(format!("{KUBELET} cannot be queried")).into(),
+                Reply::Unit(unit) if unit.active == "active" => PartReadiness::Ready.into(),
+                Reply::Unit(_) => PartReadiness::NotReady("it is not running".to_owned()).into(),
+                _ => PartReadiness::Unknown(format!("{KUBELET} cannot be queried")).into(),
             },
         };
-        if verdict.readiness != Readiness::Ready {
+        if verdict.readiness != PartReadiness::Ready {
             let (runs, _) = self.runs(evidence::query_of_kubelet()).await?;
             evidence::explain(&mut verdict, &runs);
         }
@@ -273,7 +277,7 @@ impl Observer {
     }
 
     async fn add_node(&self, health: &mut NodeHealth) -> Result<(), WorldError> {
-        health.add_without_object(Readiness::Unknown("no API server answers".to_owned()));
+        health.add_without_object(PartReadiness::Unknown("no API server answers".to_owned()));
         if self.purpose == Purpose::Cluster && !self.is_control_plane {
             return Ok(());
         }
@@ -284,19 +288,19 @@ impl Observer {
                 Reply::Http { status: 404, .. } => health.add_object(None),
                 Reply::Http { status: 401, .. } if !self.is_control_plane => {
                     let why = format!("the API server rejects {KUBELET_CONF} with status 401");
-                    health.add_without_object(Readiness::NotReady(why));
+                    health.add_without_object(PartReadiness::NotReady(why));
                 }
-                _ => health.add_without_object(Readiness::unknown(&reply)),
+                _ => health.add_without_object(PartReadiness::unknown(&reply)),
             }
             return Ok(());
         };
         health.add_object(Some(&object));
-        if self.purpose == Purpose::Gate && health.works(Part::Node) {
+        if self.purpose == Purpose::Gate && health.works(NodePart::Node) {
             let (runs, now) = self.runs(evidence::query_of_kubelet()).await?;
             let is_new = runs.process.is_some_and(|process| process.age < UNTIL_SECOND_REPORT);
             if is_new || evidence::awaits_report(&runs, object.heartbeat, now) {
                 let why = "the new kubelet has yet to report its status".to_owned();
-                health.parts.insert(Part::Node, Readiness::Unknown(why).into());
+                health.parts.insert(NodePart::Node, PartReadiness::Unknown(why).into());
             }
         }
         Ok(())
@@ -311,10 +315,10 @@ impl Observer {
         for verdicts in results {
             health.parts.extend(verdicts?);
         }
-        let Some(verdict) = health.parts.get(&Part::ApiServer) else { return Ok(()) };
+        let Some(verdict) = health.parts.get(&NodePart::ApiServer) else { return Ok(()) };
         // One that the kubelet is about to kill cannot be counted on. And the probes or the
         // process can show what a failed request could not.
-        let is_unknown = matches!(health.api_server, Some(Readiness::Unknown(_)));
+        let is_unknown = matches!(health.api_server, Some(PartReadiness::Unknown(_)));
         if verdict.readiness.failure().is_some() && (verdict.cause.is_some() || is_unknown) {
             health.api_server = Some(verdict.readiness.clone());
         }
@@ -325,11 +329,11 @@ impl Observer {
         &self,
         component: Component,
         health: &NodeHealth,
-    ) -> Result<Vec<(Part, Verdict)>, WorldError> {
+    ) -> Result<Vec<(NodePart, PartVerdict)>, WorldError> {
         let (process, lease) =
             tokio::try_join!(self.component(component, health), self.lease(component, health))?;
-        let mut verdicts = vec![(Part::of(component), process)];
-        verdicts.extend(Part::lease_of(component).zip(lease));
+        let mut verdicts = vec![(NodePart::of(component), process)];
+        verdicts.extend(NodePart::lease_of(component).zip(lease));
         Ok(verdicts)
     }
 
@@ -337,29 +341,29 @@ impl Observer {
         &self,
         component: Component,
         health: &NodeHealth,
-    ) -> Result<Verdict, WorldError> {
+    ) -> Result<PartVerdict, WorldError> {
         let manifest = component.manifest();
         let Some(pod) = self.pods.get(&component) else {
-            return Ok(Readiness::NotReady(format!("{manifest} does not exist")).into());
+            return Ok(PartReadiness::NotReady(format!("{manifest} does not exist")).into());
         };
         let mut verdict = match &health.api_server {
             _ if pod.is_empty() => {
-                Readiness::NotReady(format!("{manifest} is not a valid Pod")).into()
+                PartReadiness::NotReady(format!("{manifest} is not a valid Pod")).into()
             }
-            Some(unready @ Readiness::NotReady(_)) if component == Component::ApiServer => {
+            Some(unready @ PartReadiness::NotReady(_)) if component == Component::ApiServer => {
                 unready.clone().into()
             }
             _ => self.probes(pod).await?,
         };
-        if verdict.readiness == Readiness::Ready {
+        if verdict.readiness == PartReadiness::Ready {
             let (credentials, mirror_pod) = tokio::try_join!(
                 self.credentials(component, pod, health),
                 self.mirror_pod(component, health),
             )?;
             verdict.readiness =
-                if credentials == Readiness::Ready { mirror_pod } else { credentials };
+                if credentials == PartReadiness::Ready { mirror_pod } else { credentials };
         }
-        if verdict.readiness != Readiness::Ready {
+        if verdict.readiness != PartReadiness::Ready {
             let (runs, _) = self.runs(evidence::query_of(component, &self.node_name)).await?;
             evidence::explain(&mut verdict, &runs);
         }
@@ -367,15 +371,15 @@ impl Observer {
     }
 
     /// Returns the verdict of the first probe that does not pass.
-    async fn probes(&self, pod: &Fields) -> Result<Verdict, WorldError> {
+    async fn probes(&self, pod: &Fields) -> Result<PartVerdict, WorldError> {
         for url in probes::urls(pod) {
             let query = client::probe(&self.caller.host, &url).query;
             let verdict = probes::verdict(&url, &self.caller.answer(&query).await?);
-            if verdict.readiness != Readiness::Ready {
+            if verdict.readiness != PartReadiness::Ready {
                 return Ok(verdict);
             }
         }
-        Ok(Readiness::Ready.into())
+        Ok(PartReadiness::Ready.into())
     }
 
     /// Reads a component's lease with its own kubeconfig. One that cannot do so passes its probes,
@@ -385,25 +389,25 @@ impl Observer {
         component: Component,
         pod: &Fields,
         health: &NodeHealth,
-    ) -> Result<Readiness, WorldError> {
+    ) -> Result<PartReadiness, WorldError> {
         // The kubeconfig names the local API server, which then has a finding of its own.
-        if health.api_server != Some(Readiness::Ready) {
-            return Ok(Readiness::Ready);
+        if health.api_server != Some(PartReadiness::Ready) {
+            return Ok(PartReadiness::Ready);
         }
-        let Some(path) = leases::path(component, pod) else { return Ok(Readiness::Ready) };
+        let Some(path) = leases::path(component, pod) else { return Ok(PartReadiness::Ready) };
         let default = format!("{DIR}/{}.conf", component.phase());
         let kubeconfig = pod.get("--kubeconfig").unwrap_or(&default);
-        let reply = self.get(Route::Kubeconfig(kubeconfig.clone()), &path).await?;
+        let reply = self.get(ApiRoute::Kubeconfig(kubeconfig.clone()), &path).await?;
         let is_turned_away = match &reply {
             Reply::Http { status: 401 | 403, .. } | Reply::Absent => true,
             Reply::Failed(failure) => failure.kind.is_certificate_error(),
             _ => false,
         };
         if !is_turned_away {
-            return Ok(Readiness::Ready);
+            return Ok(PartReadiness::Ready);
         }
         let why = why_unusable(&reply);
-        Ok(Readiness::NotReady(format!("it cannot read its lease with {kubeconfig} ({why})")))
+        Ok(PartReadiness::NotReady(format!("it cannot read its lease with {kubeconfig} ({why})")))
     }
 
     /// Returns the kubelet's verdict on a component that passes its probes. They stand in for it
@@ -412,12 +416,17 @@ impl Observer {
         &self,
         component: Component,
         health: &NodeHealth,
-    ) -> Result<Readiness, WorldError> {
+    ) -> Result<PartReadiness, WorldError> {
         // A kubelet that cannot report leaves its last verdict behind.
-        if ![Part::Kubelet, Part::Endpoint, Part::Node].iter().all(|part| health.works(*part)) {
-            return Ok(Readiness::Ready);
+        if ![NodePart::Kubelet, NodePart::Endpoint, NodePart::Node]
+            .iter()
+            .all(|part| health.works(*part))
+        {
+            return Ok(PartReadiness::Ready);
         }
-        let Some(route) = health.route(self.is_control_plane) else { return Ok(Readiness::Ready) };
+        let Some(route) = health.route(self.is_control_plane) else {
+            return Ok(PartReadiness::Ready);
+        };
         let name = format!("{}-{}", component.name(), self.node_name);
         let reply = self.get(route, &format!("/api/v1/namespaces/kube-system/pods/{name}")).await?;
         let pod = object_in(&reply).unwrap_or_default();
@@ -427,17 +436,17 @@ impl Observer {
                 .cloned()
                 .unwrap_or_default();
         if container["ready"] == false {
-            return Ok(Readiness::NotReady("the kubelet does not find it ready".to_owned()));
+            return Ok(PartReadiness::NotReady("the kubelet does not find it ready".to_owned()));
         }
         if self.purpose == Purpose::Gate {
             let (runs, now) = self.runs(evidence::query_of(component, &self.node_name)).await?;
             let started = unix_time(&container["state"]["running"]["startedAt"]);
             if evidence::awaits_report(&runs, started, now) {
                 let why = "the kubelet has yet to report on the new process".to_owned();
-                return Ok(Readiness::Unknown(why));
+                return Ok(PartReadiness::Unknown(why));
             }
         }
-        Ok(Readiness::Ready)
+        Ok(PartReadiness::Ready)
     }
 
     /// Returns whether any instance of a component is at work, or `None` if it has no lease.
@@ -445,61 +454,67 @@ impl Observer {
         &self,
         component: Component,
         health: &NodeHealth,
-    ) -> Result<Option<Verdict>, WorldError> {
+    ) -> Result<Option<PartVerdict>, WorldError> {
         let pod = self.pods.get(&component).cloned().unwrap_or_default();
         let Some(path) = leases::path(component, &pod) else { return Ok(None) };
         let Some(route) = health.route(self.is_control_plane) else {
-            return Ok(Some(Readiness::Unknown("no API server answers".to_owned()).into()));
+            return Ok(Some(PartReadiness::Unknown("no API server answers".to_owned()).into()));
         };
         let (reply, now) = tokio::try_join!(self.get(route.clone(), &path), self.now())?;
-        let Some(earlier) = Lease::of(&reply) else {
-            return Ok(Some(Readiness::unknown(&reply).into()));
+        let Some(earlier) = LeaderLease::of(&reply) else {
+            return Ok(Some(PartReadiness::unknown(&reply).into()));
         };
         // At a gate, a recent renewal may be the last act of the process that has been replaced.
         // And leaders that each fail right after their election keep the lease recent.
         if self.purpose != Purpose::Gate && earlier.is_recent(now) && earlier.is_established() {
-            return Ok(Some(Readiness::Ready.into()));
+            return Ok(Some(PartReadiness::Ready.into()));
         }
         // The holder's clock may differ, so only a second reading shows that a lease is idle.
         tokio::time::sleep(leases::until_renewed(&pod)).await;
         let reply = self.get(route, &path).await?;
-        Ok(Some(match Lease::of(&reply) {
-            None => Readiness::unknown(&reply).into(),
+        Ok(Some(match LeaderLease::of(&reply) {
+            None => PartReadiness::unknown(&reply).into(),
             Some(lease) if !lease.is_renewed_since(&earlier) => {
                 self.idle(component, &lease).await?
             }
             Some(lease) if self.purpose == Purpose::Gate && !lease.is_established() => {
-                Readiness::Unknown("the new leader is starting its work".to_owned()).into()
+                PartReadiness::Unknown("the new leader is starting its work".to_owned()).into()
             }
-            Some(_) => Readiness::Ready.into(),
+            Some(_) => PartReadiness::Ready.into(),
         }))
     }
 
     /// Returns the verdict on a lease that is not renewed, with the evidence of this node.
-    async fn idle(&self, component: Component, lease: &Lease) -> Result<Verdict, WorldError> {
+    async fn idle(
+        &self,
+        component: Component,
+        lease: &LeaderLease,
+    ) -> Result<PartVerdict, WorldError> {
         let ((runs, now), (api_server, _)) = tokio::try_join!(
             self.runs(evidence::query_of(component, &self.node_name)),
             self.runs(evidence::query_of(Component::ApiServer, &self.node_name)),
         )?;
         let mut processes = runs.process.iter().chain(&api_server.process);
         if processes.any(|process| lease.awaits_election(process.age)) {
-            return Ok(Readiness::Unknown("a new leader is being elected".to_owned()).into());
+            return Ok(PartReadiness::Unknown("a new leader is being elected".to_owned()).into());
         }
         let has_exited = runs.last.iter().any(|run| lease.has_ended(run, &self.hostname, now));
         // Only the holder's own host can tell a new leader that has failed from a slow one.
         if !has_exited && !lease.is_established() && lease.is_recent(now) {
-            return Ok(Readiness::Unknown("the new leader is starting its work".to_owned()).into());
+            return Ok(
+                PartReadiness::Unknown("the new leader is starting its work".to_owned()).into()
+            );
         }
-        Ok(Verdict {
-            readiness: Readiness::NotReady(lease.describe_idle(component)),
-            cause: has_exited.then_some(Cause::ExitsAsLeader),
+        Ok(PartVerdict {
+            readiness: PartReadiness::NotReady(lease.describe_idle(component)),
+            cause: has_exited.then_some(LastingCause::ExitsAsLeader),
             evidence: evidence::facts(&runs),
         })
     }
 }
 
 /// Queries what the kubelet's host knows, for a node that is not ready although its kubelet runs.
-pub(crate) async fn explain_node(look: &dyn Look, host: &Host, verdict: &mut Verdict) {
+pub(crate) async fn explain_node(look: &dyn Look, host: &Host, verdict: &mut PartVerdict) {
     let replies = look.ask(host, vec![evidence::query_of_kubelet()]).await;
     if let Ok([Reply::Runs(runs)]) = replies.as_deref() {
         evidence::explain(verdict, runs);

@@ -8,7 +8,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use quorate_engine::world::Reply;
 
-use super::{Cause, Readiness, Verdict};
+use super::{LastingCause, PartReadiness, PartVerdict};
 use crate::kube_formats::fields::Fields;
 use crate::kubeadm::spec::component::Component;
 use crate::kubelet::failure_log::plain;
@@ -59,19 +59,23 @@ fn url(pod: &Fields, probe: &str) -> Option<String> {
 
 /// Interprets the response to a probe. (kubernetes.io: "Configure Liveness, Readiness and Startup
 /// Probes")
-pub(crate) fn verdict(url: &str, reply: &Reply) -> Verdict {
+pub(crate) fn verdict(url: &str, reply: &Reply) -> PartVerdict {
     match reply {
-        Reply::Http { status: 200..=399, .. } => Readiness::Ready.into(),
+        Reply::Http { status: 200..=399, .. } => PartReadiness::Ready.into(),
         // Unlike 403, this does not pass once the API server has loaded its RBAC rules.
         Reply::Http { status: 401, .. } => {
             let why = format!("its probe {url} gets status 401, so the kubelet will kill it");
-            Verdict { cause: Some(Cause::ProbeRejected), ..Readiness::NotReady(why).into() }
+            PartVerdict {
+                cause: Some(LastingCause::ProbeRejected),
+                ..PartReadiness::NotReady(why).into()
+            }
         }
         Reply::Http { status, body } => {
-            Readiness::NotReady(format!("its probe {url} gets {}", describe(*status, body))).into()
+            PartReadiness::NotReady(format!("its probe {url} gets {}", describe(*status, body)))
+                .into()
         }
-        Reply::Absent => Readiness::NotReady(format!("nothing listens at {url}")).into(),
-        _ => Readiness::unknown(reply).into(),
+        Reply::Absent => PartReadiness::NotReady(format!("nothing listens at {url}")).into(),
+        _ => PartReadiness::unknown(reply).into(),
     }
 }
 

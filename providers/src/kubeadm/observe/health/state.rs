@@ -114,10 +114,10 @@ impl NodeState {
 mod tests {
     use super::*;
     use crate::kubeadm::observe::health::state::NodeState::*;
-    use crate::kubeadm::observe::health::{Part, Readiness};
+    use crate::kubeadm::observe::health::{NodePart, PartReadiness};
 
-    fn fail(health: &mut NodeHealth, part: Part) {
-        health.parts.insert(part, Readiness::NotReady("it is down".to_owned()).into());
+    fn fail(health: &mut NodeHealth, part: NodePart) {
+        health.parts.insert(part, PartReadiness::NotReady("it is down".to_owned()).into());
     }
 
     fn begin_upgrade(health: &mut NodeHealth) {
@@ -129,14 +129,18 @@ mod tests {
         type Change = fn(&mut NodeHealth);
         let cases: [(&[Change], NodeState, NodeState); 11] = [
             (&[], Serving, Serving),
-            (&[|health| fail(health, Part::Endpoint)], Serving, Serving),
-            (&[|health| fail(health, Part::Kubelet)], Broken, Broken),
+            (&[|health| fail(health, NodePart::Endpoint)], Serving, Serving),
+            (&[|health| fail(health, NodePart::Kubelet)], Broken, Broken),
             (&[|health| health.name = None], Empty, Empty),
             (&[|health| health.is_initializing = true], Empty, Empty),
             (&[|health| health.api_server = None], Stopped, Serving),
             (&[begin_upgrade], UpgradingComponents, Serving),
             (&[begin_upgrade, |health| health.api_server = None], UpgradingComponents, Serving),
-            (&[begin_upgrade, |health| fail(health, Part::Kubelet)], UpgradingComponents, Broken),
+            (
+                &[begin_upgrade, |health| fail(health, NodePart::Kubelet)],
+                UpgradingComponents,
+                Broken,
+            ),
             (
                 &[|health| health.unfinished.kubelet_from = Some("1.34.3".to_owned())],
                 UpgradingKubelet,
@@ -151,7 +155,7 @@ mod tests {
         for (changes, of_control_plane, of_worker) in cases {
             let mut health = NodeHealth {
                 name: Some("node".to_owned()),
-                api_server: Some(Readiness::Ready),
+                api_server: Some(PartReadiness::Ready),
                 ..NodeHealth::default()
             };
             changes.iter().for_each(|change| change(&mut health));

@@ -9,7 +9,7 @@ use quorate_engine::world::{Host, Op, Reply, Step};
 
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::drift::why_not_generated;
-use crate::kubeadm::observe::effect::Effect;
+use crate::kubeadm::observe::effect::SettingsEffect;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::Declared;
 
@@ -41,7 +41,7 @@ pub(crate) fn status(declared: &Declared, replies: &[Reply]) -> WaitStatus {
         return WaitStatus::Pending(why_not_generated(&reading));
     };
     let reasons = match &generated.wanted {
-        Ok(_) => Effect::found_in(&reading, declared).unusable_paths,
+        Ok(_) => SettingsEffect::found_in(&reading, declared).unusable_paths,
         Err(rejection) => vec![rejection.clone()],
     };
     if reasons.is_empty() {

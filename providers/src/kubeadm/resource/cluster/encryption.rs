@@ -18,14 +18,14 @@ use crate::attrs::typed::{Names, attributes};
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::encryption::hazard::Hazard;
-use crate::kubeadm::encryption::installed::{KeysReply, KeysRequest, NodeKeys, Scan};
+use crate::kubeadm::encryption::installed::{KeyScan, KeysReply, KeysRequest, NodeKeys};
 use crate::kubeadm::encryption::refusals;
-use crate::kubeadm::encryption::rules::{ManagedKeys, Objection, Reason, Situation};
+use crate::kubeadm::encryption::rules::{KeyObjection, KeyObstacle, ManagedKeys, Situation};
 use crate::kubeadm::encryption::usage::UsedKey;
 use crate::kubeadm::spec::declared::Declared;
-use crate::kubeadm::spec::encryption_config::keyring::Keyring;
-use crate::kubeadm::spec::encryption_config::layout::{Key, Layout};
-use crate::kubeadm::spec::encryption_config::source::Source;
+use crate::kubeadm::spec::encryption_config::keyring::EncryptionKeyring;
+use crate::kubeadm::spec::encryption_config::layout::{EncryptionKey, KeyLayout};
+use crate::kubeadm::spec::encryption_config::source::KeySource;
 use crate::kubeadm::spec::paths;
 
 /// The condition of the step of [`read_unsealed_keys`].
@@ -50,7 +50,7 @@ attributes! {
     }
 }
 
-fn source_of(object: &Value) -> Option<Source> {
+fn source_of(object: &Value) -> Option<KeySource> {
     Declared::of(object).ok()?.encryption
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn is_declared(object: &Value) -> bool {
 }
 
 /// Returns all keys whose secrets an object has.
-pub(crate) fn known(object: &Value) -> Layout {
+pub(crate) fn known(object: &Value) -> KeyLayout {
     let sealed = EncryptionAttrs::of(object).managed_keys().map(|keys| keys.sealed);
     sealed.or_else(|| Captured::of(object).captured_encryption()).unwrap_or_default()
 }
@@ -79,14 +79,14 @@ pub(crate) fn paths_in_use(object: &Value) -> BTreeSet<String> {
 pub(super) fn request(stored: &Value, config: &Value) -> KeysRequest {
     let wanted = source_of(config);
     let mut resources: BTreeSet<String> = known(stored).resources().cloned().collect();
-    if let Some(config) = wanted.as_ref().and_then(Source::config) {
-        resources.extend(Layout::of(&config).resources().cloned());
+    if let Some(config) = wanted.as_ref().and_then(KeySource::config) {
+        resources.extend(KeyLayout::of(&config).resources().cloned());
     }
     let scan = match EncryptionAttrs::of(stored).managed_keys() {
-        _ if wanted.is_none() => Scan::IfSuspect,
-        _ if wanted != source_of(stored) => Scan::Always,
-        Some(keys) if keys.installed == keys.declared => Scan::UnlessInstalled(keys.installed),
-        _ => Scan::Always,
+        _ if wanted.is_none() => KeyScan::IfSuspect,
+        _ if wanted != source_of(stored) => KeyScan::Always,
+        Some(keys) if keys.installed == keys.declared => KeyScan::UnlessInstalled(keys.installed),
+        _ => KeyScan::Always,
     };
     KeysRequest { scan, resources }
 }
@@ -141,8 +141,8 @@ pub(super) fn plan(
         return plan_undeclared(&situation, planned);
     };
     let declared = match (&source, source.config(), &situation.recorded) {
-        (Source::Names(names), ..) => situation.resolve(names),
-        (_, Some(config), _) => Layout::of(&config),
+        (KeySource::Names(names), ..) => situation.resolve(names),
+        (_, Some(config), _) => KeyLayout::of(&config),
         // An offline plan takes a secret that it is not given to be unchanged.
         (_, None, Some(recorded)) => recorded.declared.clone(),
         (_, None, None) => situation.captured.clone(),
@@ -225,11 +225,11 @@ fn plan_undeclared(situation: &Situation, planned: &mut Planned) -> Result<(), R
 /// A missing host must not block the changes to etcd.
 fn wait_or_refuse(
     request: &PlanRequest<'_>,
-    objection: &Objection,
+    objection: &KeyObjection,
     refusal: Refusal,
     planned: &mut Planned,
 ) -> Result<(), Refusal> {
-    if !matches!(objection.reason, Reason::Unread(_)) || request.missing.is_empty() {
+    if !matches!(objection.reason, KeyObstacle::Unread(_)) || request.missing.is_empty() {
         return Err(refusal);
     }
     *planned = Planned::held_back(request, ALL_MUST_RESPOND);
@@ -240,12 +240,13 @@ fn wait_or_refuse(
 fn read_unsealed_keys(
     request: &PlanRequest<'_>,
     situation: &Situation,
-    source: &Source,
+    source: &KeySource,
     keys: &ManagedKeys,
 ) -> Option<Step> {
     let known = situation.known();
-    let configured = Layout::of(&source.config().unwrap_or_default());
-    let is_at_hand = |key: &Key| key.is_identity() || known.has(key) || configured.has(key);
+    let configured = KeyLayout::of(&source.config().unwrap_or_default());
+    let is_at_hand =
+        |key: &EncryptionKey| key.is_identity() || known.has(key) || configured.has(key);
     let mut asks = Vec::new();
     for (name, node) in ControlPlaneAttrs::of(request.proposed).nodes()? {
         let Some(NodeKeys { layout: Some(layout), .. }) = situation.nodes.get(&name) else {
@@ -311,7 +312,7 @@ pub(super) fn realize(after: Value, prior: &Value, env: &dyn Env) -> Result<Valu
         super::unseal(prior, env)?.and_then(|capture| capture.for_recovery().keys.encryption);
     let configured = source_of(&after).and_then(|source| source.config());
     for config in captured.map(|captured| captured.config).iter().chain(&configured) {
-        keyring.take(&Keyring::of(config), &keys.sealed);
+        keyring.take(&EncryptionKeyring::of(config), &keys.sealed);
     }
     keyring.generate([&mut keys.declared, &mut keys.installed, &mut keys.sealed], env);
     let realized = [
@@ -351,8 +352,8 @@ pub(super) fn seal_results(
 }
 
 /// Decrypts the declared and earlier keys of an object.
-pub(crate) fn unseal(object: &Value, env: &dyn Env) -> Result<Keyring, Diagnostic> {
-    Keyring::unseal(EncryptionAttrs::of(object).sealed_encryption_keys(), env)
+pub(crate) fn unseal(object: &Value, env: &dyn Env) -> Result<EncryptionKeyring, Diagnostic> {
+    EncryptionKeyring::unseal(EncryptionAttrs::of(object).sealed_encryption_keys(), env)
 }
 
 /// Returns the path and the content of a cluster's declared encryption configuration, if one of

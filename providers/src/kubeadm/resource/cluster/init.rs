@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use crate::host::steps;
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::resource::node_config;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
@@ -40,13 +40,13 @@ const START_LIMIT: Duration = Duration::from_secs(300);
 const ENDPOINT_LIMIT: Duration = Duration::from_secs(20);
 
 #[derive(Serialize, Deserialize)]
-enum Awaited {
+enum InitWait {
     FirstApiServer,
     Endpoint(String),
 }
 
 /// A run of `kubeadm init`.
-pub(super) struct Init<'a> {
+pub(super) struct KubeadmInit<'a> {
     pub host: &'a Host,
     pub node_name: &'a str,
     pub endpoint: &'a str,
@@ -56,9 +56,9 @@ pub(super) struct Init<'a> {
     pub is_retry: bool,
 }
 
-impl Init<'_> {
+impl KubeadmInit<'_> {
     pub fn steps(&self) -> [Step; 4] {
-        let Init { host, options, is_retry, .. } = *self;
+        let KubeadmInit { host, options, is_retry, .. } = *self;
         let later = self.skipping(&LATER_PHASES);
         let skip_local = format!("--skip-phases={}", self.skipping(&LOCAL_PHASES).join(","));
         [
@@ -79,7 +79,7 @@ impl Init<'_> {
         let host = self.host;
         let pod = format!("{API_SERVER}-{}", self.node_name);
         let wait = Op::Await {
-            condition: json!(Awaited::FirstApiServer),
+            condition: json!(InitWait::FirstApiServer),
             what: "the API server is ready".to_owned(),
             asks: vec![
                 node::process(host, &[API_SERVER]),
@@ -94,9 +94,9 @@ impl Init<'_> {
     }
 
     fn until_endpoint_answers(&self) -> Step {
-        let route = Route::Kubeconfig(ADMIN_CONF.to_owned());
+        let route = ApiRoute::Kubeconfig(ADMIN_CONF.to_owned());
         let wait = Op::Await {
-            condition: json!(Awaited::Endpoint(self.endpoint.to_owned())),
+            condition: json!(InitWait::Endpoint(self.endpoint.to_owned())),
             what: format!("{} reaches the API server", self.endpoint),
             asks: vec![client::get(self.host, route, "/readyz")],
             progress: Vec::new(),
@@ -107,12 +107,12 @@ impl Init<'_> {
     }
 }
 
-/// Evaluates a wait of [`Init::steps`]. Returns `None` for other steps.
+/// Evaluates a wait of [`KubeadmInit::steps`]. Returns `None` for other steps.
 pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     let Op::Await { condition, .. } = &step.op else { return None };
-    Some(match Awaited::deserialize(condition).ok()? {
-        Awaited::FirstApiServer => api_server_status(step, replies),
-        Awaited::Endpoint(endpoint) => endpoint_status(&endpoint, replies),
+    Some(match InitWait::deserialize(condition).ok()? {
+        InitWait::FirstApiServer => api_server_status(step, replies),
+        InitWait::Endpoint(endpoint) => endpoint_status(&endpoint, replies),
     })
 }
 

@@ -9,7 +9,7 @@ use quorate_engine::provider::PlanRequest;
 use quorate_engine::value::Value;
 
 use super::{ControlPlaneAttrs, is_managed};
-use crate::kubeadm::observe::capture::{ObservedNode, Summary, Verdict};
+use crate::kubeadm::observe::capture::{CaptureSummary, CaptureVerdict, ObservedNode};
 use crate::kubeadm::spec::keys::PKI;
 
 const NO_REMOVAL: &str = "No control plane node is removed until all the others respond.";
@@ -25,7 +25,7 @@ pub(super) fn rule_against_going_on(
     request: &PlanRequest<'_>,
     wanted: &ControlPlaneAttrs,
     responding: &BTreeMap<String, ObservedNode>,
-    captured: Option<Summary>,
+    captured: Option<CaptureSummary>,
 ) -> Option<&'static str> {
     if names(request, wanted).is_empty() {
         return None;
@@ -61,7 +61,8 @@ pub(super) fn rule_against_going_on(
     let captured = captured?;
     // An interrupted rebuild has yet to capture its merged encryption configuration.
     let finishes_rebuild = request.in_flight && have_captured_pki(responding, &captured);
-    let is_pending = matches!(Verdict::of(responding, Some(&captured)), Verdict::Pending(..));
+    let is_pending =
+        matches!(CaptureVerdict::of(responding, Some(&captured)), CaptureVerdict::Pending(..));
     if is_pending && !finishes_rebuild {
         return Some(
             "Kubernetes waits, because its keys or settings have changed, and are captured only \
@@ -81,7 +82,7 @@ fn removes_reachable_node(request: &PlanRequest<'_>, wanted: &ControlPlaneAttrs)
 }
 
 /// Returns true if every API server has the CAs and the service account key that the state has.
-fn have_captured_pki(nodes: &BTreeMap<String, ObservedNode>, captured: &Summary) -> bool {
+fn have_captured_pki(nodes: &BTreeMap<String, ObservedNode>, captured: &CaptureSummary) -> bool {
     let has_same_files = |node: &ObservedNode| {
         PKI.iter().all(|path| node.summary.files.get(*path) == captured.files.get(*path))
     };

@@ -42,11 +42,11 @@ use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::observe::capture::{
-    self, CaptureRequest, NodeReply, ObservedNode, Summary, Verdict,
+    self, CaptureRequest, CaptureSummary, CaptureVerdict, NodeReply, ObservedNode,
 };
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
-use crate::kubeadm::spec::encryption_config::layout::Layout;
-use crate::kubeadm::spec::keys::{CA, Capture, Keys, encryption_destination};
+use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
+use crate::kubeadm::spec::keys::{CA, Capture, ControlPlaneKeys, encryption_destination};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths;
 use crate::kubeadm::spec::registration::Registration;
@@ -99,13 +99,13 @@ attributes! {
         /// The Kubernetes cluster's CA certificate.
         computed ca_certificate_pem: Option<String>,
         /// The encryption keys that a rebuilt control plane gets, unless any are declared.
-        computed captured_encryption: Option<Layout> [bookkeeping()],
+        computed captured_encryption: Option<KeyLayout> [bookkeeping()],
         /// The path of the file in which it gets them.
         computed encryption_file: Option<String> [bookkeeping()],
         /// The current and all earlier keys, and the settings, encrypted with age.
         computed sealed_keys: Option<String> [sealed().irreplaceable("the Kubernetes keys")],
         /// The digests of the current keys and settings.
-        computed summary: Option<Summary> [bookkeeping()],
+        computed summary: Option<CaptureSummary> [bookkeeping()],
     }
 }
 
@@ -241,7 +241,7 @@ impl Resource for KubeadmCluster {
             let encryption = keys.as_ref().and_then(|keys| keys.encryption.as_ref());
             let encryption_file = encryption.map(|encryption| encryption.path.as_str());
             let settings = plan::initial_settings(&request.config, &prior, name, encryption_file)?;
-            let mut files = keys.as_ref().map(Keys::files).unwrap_or_default();
+            let mut files = keys.as_ref().map(ControlPlaneKeys::files).unwrap_or_default();
             files.extend(declared.texts());
             files.extend(encryption::file_for(&steps, &after, env)?);
             let cri_socket = Options::of(&after).cri_socket();
@@ -304,10 +304,10 @@ impl Resource for KubeadmCluster {
         omit_declared_keys(after, &mut nodes, &mut None);
         // The nodes must agree before their replies are sealed. Compared with no earlier capture,
         // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
-        match Verdict::of(&nodes, None) {
-            Verdict::Pending(..) => WaitStatus::Met,
-            Verdict::Blocked(why) => WaitStatus::Pending(why),
-            Verdict::Captured => WaitStatus::Failed("no node has an API server".to_owned()),
+        match CaptureVerdict::of(&nodes, None) {
+            CaptureVerdict::Pending(..) => WaitStatus::Met,
+            CaptureVerdict::Blocked(why) => WaitStatus::Pending(why),
+            CaptureVerdict::Captured => WaitStatus::Failed("no node has an API server".to_owned()),
         }
     }
 
@@ -340,7 +340,7 @@ impl Resource for KubeadmCluster {
         let capture = Capture::after(unseal(&after, env)?, keys, settings);
         let sealed = capture.seal(env)?;
         let keys = capture.for_recovery().keys;
-        let layout = keys.encryption.as_ref().map(|encryption| Layout::of(&encryption.config));
+        let layout = keys.encryption.as_ref().map(|encryption| KeyLayout::of(&encryption.config));
         let captured = [
             Captured::ca_certificate_pem(keys.pki.get(CA).cloned()),
             Captured::captured_encryption(layout),
@@ -371,16 +371,16 @@ fn declared_version(object: &Value) -> Option<String> {
 pub(crate) fn omit_declared_keys(
     object: &Value,
     nodes: &mut BTreeMap<String, ObservedNode>,
-    captured: &mut Option<Summary>,
+    captured: &mut Option<CaptureSummary>,
 ) {
     if encryption::is_declared(object) {
         let summaries = nodes.values_mut().map(|node| &mut node.summary).chain(captured);
-        summaries.for_each(Summary::omit_encryption);
+        summaries.for_each(CaptureSummary::omit_encryption);
     }
 }
 
 /// Returns the keys that a rebuilt control plane gets, with the paths at which it gets them.
-fn keys_for_rebuild(capture: Capture, declared: &Declared) -> Keys {
+fn keys_for_rebuild(capture: Capture, declared: &Declared) -> ControlPlaneKeys {
     let mut keys = capture.for_recovery().keys;
     if let Some(encryption) = &mut keys.encryption {
         encryption.path = encryption_destination(&encryption.path, declared.encryption_file());
@@ -395,7 +395,7 @@ fn keys_for_rebuild(capture: Capture, declared: &Declared) -> Keys {
 /// Fails if the captured Kubernetes version is not supported.
 pub(crate) fn declared_settings(
     object: &Value,
-    keys: &Keys,
+    keys: &ControlPlaneKeys,
     captured: &Settings,
 ) -> Result<Settings, Refusal> {
     let version =

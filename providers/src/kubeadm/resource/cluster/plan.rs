@@ -10,7 +10,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host};
 
 use super::encryption::{self, EncryptionAttrs};
-use super::init::Init;
+use super::init::KubeadmInit;
 use super::{
     Captured, ControlPlaneAttrs, Joining, SCHEMA, SECOND_NODE, acceptance, declared_version,
     fixed_settings, is_managed, missing_nodes, unused_etcd,
@@ -27,7 +27,9 @@ use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
-use crate::kubeadm::observe::capture::{self, CaptureRequest, ObservedNode, Summary, Verdict};
+use crate::kubeadm::observe::capture::{
+    self, CaptureRequest, CaptureSummary, CaptureVerdict, ObservedNode,
+};
 use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
@@ -40,13 +42,13 @@ const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"
 const CAPTURE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The inputs of a plan, parsed.
-struct Case<'a> {
+struct ClusterCase<'a> {
     request: &'a PlanRequest<'a>,
     wanted: ControlPlaneAttrs,
     /// The object in the state, or null.
     prior: &'a Value,
     /// Describes the keys and settings in the state, if it has any.
-    captured: Option<Summary>,
+    captured: Option<CaptureSummary>,
     /// What the refresh found on the configured nodes that responded, by name.
     nodes: BTreeMap<String, ObservedNode>,
 }
@@ -57,7 +59,7 @@ struct Case<'a> {
 pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let prior = request.prior.unwrap_or(&Value::NULL);
     let refreshed = request.prior.or(request.found);
-    let mut case = Case {
+    let mut case = ClusterCase {
         request,
         wanted: ControlPlaneAttrs::read(request.proposed)?,
         prior,
@@ -119,7 +121,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     Ok(planned)
 }
 
-impl Case<'_> {
+impl ClusterCase<'_> {
     /// Returns true if Quorate creates the control plane, and does not only capture its keys.
     fn runs_kubeadm(&self) -> bool {
         is_managed(self.request.proposed)
@@ -210,7 +212,7 @@ impl Case<'_> {
 
     /// Describes the settings that a capture replaces. Anyone who can write to kubeadm's ConfigMaps
     /// can change them, and a manual recovery starts from them.
-    fn newly_captured_settings(&self, current: &Summary) -> Vec<String> {
+    fn newly_captured_settings(&self, current: &CaptureSummary) -> Vec<String> {
         let captured = self.captured.as_ref().and_then(|captured| captured.settings.as_ref());
         let Some(before) = captured else { return Vec::new() };
         let Some(after) = &current.settings else { return Vec::new() };
@@ -325,7 +327,7 @@ impl Case<'_> {
         }
         planned.steps.push(node::enable_kubelet(host));
         let endpoint = declared.endpoint();
-        let init = Init {
+        let init = KubeadmInit {
             host,
             node_name: name,
             endpoint,
@@ -382,8 +384,8 @@ impl Case<'_> {
     fn follow(&self, planned: &mut Planned) {
         let hosts: Vec<&Host> = self.api_servers().map(|(host, _)| &**host).collect();
         let all_have_joined = self.nodes.values().all(|node| node.is_node);
-        let mut joining = match Verdict::of(&self.nodes, self.captured.as_ref()) {
-            Verdict::Captured => {
+        let mut joining = match CaptureVerdict::of(&self.nodes, self.captured.as_ref()) {
+            CaptureVerdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
                 // Without all nodes, it gets those of the state, which the others had at plan time.
                 let has_all_nodes = missing_nodes::names(self.request, &self.wanted).is_empty();
@@ -400,14 +402,14 @@ impl Case<'_> {
                     obstacle: None,
                 }
             }
-            Verdict::Blocked(why) => {
+            CaptureVerdict::Blocked(why) => {
                 planned.warnings.push(blocked(&why));
                 Joining { version: None, encryption_file: None, obstacle: Some(why) }
             }
-            Verdict::Pending(what, current) => {
+            CaptureVerdict::Pending(what, current) => {
                 planned.notes.push(format!("capture {what} in the state"));
                 planned.notes.extend(self.newly_captured_settings(&current));
-                let Summary { version, encryption_file, .. } = current;
+                let CaptureSummary { version, encryption_file, .. } = current;
                 self.capture(&hosts, planned);
                 Joining { version: Some(version), encryption_file, obstacle: None }
             }

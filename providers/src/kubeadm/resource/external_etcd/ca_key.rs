@@ -22,7 +22,7 @@ use crate::tls::{Certificate, PrivateKey};
 
 record! {
     /// The parts of a `pki_ca` that hold its key pair.
-    pub(crate) struct Issuer {
+    pub(crate) struct CaKeyPair {
         certificate_pem: Option<String>,
         chain_pem: Option<String>,
         sealed_key: Option<String>,
@@ -34,7 +34,7 @@ attributes! {
     pub(crate) struct CaKeys {
         /// The issuing CA, a `pki_ca`. When it changes, its key replaces the previous CA's key on
         /// the nodes of a stacked cluster that have that key.
-        optional ca: Option<Issuer> [write_only()] = None,
+        optional ca: Option<CaKeyPair> [write_only()] = None,
         /// For each node that has a CA key, the SHA-256 digest of the public key.
         computed ca_keys: Option<BTreeMap<String, String>> [volatile()],
     }

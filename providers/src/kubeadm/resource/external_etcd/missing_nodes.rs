@@ -6,7 +6,7 @@
 use quorate_engine::provider::{PlanRequest, Refusal};
 use quorate_engine::value::Value;
 
-use super::{Case, UsedEtcd};
+use super::{ExternalEtcdCase, UsedEtcd};
 use crate::attrs;
 
 /// Returns the proposed object, with each missing node as the state has it. A new machine is left
@@ -41,7 +41,7 @@ pub(super) fn as_recorded(request: &PlanRequest<'_>) -> Result<Value, Refusal> {
 }
 
 /// Returns why the API servers that respond cannot be changed without the missing ones.
-pub(super) fn rule_against_going_on(case: &Case) -> Option<&'static str> {
+pub(super) fn rule_against_going_on(case: &ExternalEtcdCase) -> Option<&'static str> {
     let mut missing =
         case.wanted.real_nodes().filter(|(_, node)| case.missing.contains(&node.host));
     // The rules apply only if a missing node is recorded to have an API server.

@@ -32,7 +32,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, Step, WantContent};
 
 use self::ca_key::CaKeys;
-use self::stacked::Stacked;
+use self::stacked::StackedAttrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes, record};
 use crate::host::{files, steps};
@@ -45,7 +45,7 @@ use crate::kubeadm::turn::restart;
 use crate::rules::no_path;
 use crate::{attrs, import_id};
 
-/// The number of queries per control plane node. See [`Observed::of`].
+/// The number of queries per control plane node. See [`ApiServerReplies::of`].
 const QUERIES_PER_NODE: usize = 6;
 
 record! {
@@ -89,7 +89,7 @@ attributes! {
 }
 
 /// The replies about one control plane node.
-struct Observed<'r> {
+struct ApiServerReplies<'r> {
     name: &'r String,
     manifest: &'r Reply,
     /// The manifest that a restore moved aside.
@@ -102,14 +102,14 @@ struct Observed<'r> {
     kubeconfig: &'r Reply,
 }
 
-impl<'r> Observed<'r> {
+impl<'r> ApiServerReplies<'r> {
     /// Leaves out the nodes on missing hosts.
-    fn of(etcd: &'r UsedEtcd, replies: &'r [Reply]) -> Vec<Observed<'r>> {
+    fn of(etcd: &'r UsedEtcd, replies: &'r [Reply]) -> Vec<ApiServerReplies<'r>> {
         let (per_node, _) = replies.as_chunks::<QUERIES_PER_NODE>();
         let nodes = etcd.real_nodes().zip(per_node);
         let nodes = nodes.map(|((name, _), replies)| {
             let [manifest, stopped, process, access, ca_key, kubeconfig] = replies;
-            Observed { name, manifest, stopped, process, access, ca_key, kubeconfig }
+            ApiServerReplies { name, manifest, stopped, process, access, ca_key, kubeconfig }
         });
         nodes.filter(|node| *node.manifest != Reply::HostMissing).collect()
     }
@@ -148,7 +148,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         "kubeadm_external_etcd",
         0,
         "The etcd settings of the API servers in a running kubeadm cluster.",
-        [UsedEtcd::schema(), CaKeys::schema(), Stacked::schema()].concat(),
+        [UsedEtcd::schema(), CaKeys::schema(), StackedAttrs::schema()].concat(),
     )
 });
 
@@ -187,10 +187,11 @@ impl Resource for KubeadmExternalEtcd {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let Ok(etcd) = UsedEtcd::read(attrs) else { return Seen::Absent };
-        let nodes = Observed::of(&etcd, replies);
-        let by_name = |value: fn(&Observed<'_>) -> Option<String>| -> BTreeMap<String, String> {
-            nodes.iter().filter_map(|node| Some((node.name.clone(), value(node)?))).collect()
-        };
+        let nodes = ApiServerReplies::of(&etcd, replies);
+        let by_name =
+            |value: fn(&ApiServerReplies<'_>) -> Option<String>| -> BTreeMap<String, String> {
+                nodes.iter().filter_map(|node| Some((node.name.clone(), value(node)?))).collect()
+            };
         let set_up = nodes.iter().filter(|node| !node.is_fresh());
         let unready = set_up.filter(|node| !restart::is_ready(node.process, node.access));
         // The API server of a missing node is taken to run as recorded, so that it keeps a member.
@@ -206,7 +207,7 @@ impl Resource for KubeadmExternalEtcd {
             UsedEtcd::kubeadm_endpoints(
                 nodes.iter().find_map(|node| client::recorded_endpoints(node.access)),
             ),
-            Stacked::kubeadm_member_settings(
+            StackedAttrs::kubeadm_member_settings(
                 nodes.iter().find_map(|node| stacked::digest_in(node.access)),
             ),
             CaKeys::ca_keys(by_name(|node| ca_key::fingerprint(node.ca_key))),
@@ -225,8 +226,8 @@ impl Resource for KubeadmExternalEtcd {
 
     fn remarks(&self, attrs: &Value, replies: &[Reply]) -> Vec<Diagnostic> {
         let Ok(etcd) = UsedEtcd::read(attrs) else { return Vec::new() };
-        let nodes = Observed::of(&etcd, replies);
-        let failure = |node: &Observed<'_>| match node.access {
+        let nodes = ApiServerReplies::of(&etcd, replies);
+        let failure = |node: &ApiServerReplies<'_>| match node.access {
             Reply::Failed(failure) => Some((node.name.clone(), failure.message.clone())),
             _ => Some((node.name.clone(), node.denial()?)),
         };
@@ -246,7 +247,7 @@ impl Resource for KubeadmExternalEtcd {
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         let proposed = missing_nodes::as_recorded(request)?;
         let request = &PlanRequest { proposed: &proposed, ..*request };
-        let case = Case::of(request)?;
+        let case = ExternalEtcdCase::of(request)?;
         if let Some(rule) = missing_nodes::rule_against_going_on(&case) {
             return Ok(Planned::held_back(request, rule));
         }
@@ -317,7 +318,7 @@ impl Resource for KubeadmExternalEtcd {
 }
 
 /// The inputs of a plan, parsed.
-struct Case {
+struct ExternalEtcdCase {
     wanted: UsedEtcd,
     prior: Option<UsedEtcd>,
     /// The current `--etcd-servers` of each node that has an API server, by name.
@@ -337,14 +338,14 @@ struct Case {
     now: i64,
 }
 
-impl Case {
-    fn of(request: &PlanRequest<'_>) -> Result<Case, Refusal> {
+impl ExternalEtcdCase {
+    fn of(request: &PlanRequest<'_>) -> Result<ExternalEtcdCase, Refusal> {
         let wanted = UsedEtcd::read(request.proposed)?;
         let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
         let mut denied = UsedEtcd::of(seen).denied().unwrap_or_default();
         // A broken node must not block the plan that removes it.
         denied.retain(|name, _| wanted.control_planes.contains_key(name));
-        Ok(Case {
+        Ok(ExternalEtcdCase {
             prior: request.prior.map(UsedEtcd::read).transpose()?,
             etcd_servers: wanted.found_servers(seen),
             kubeadm_endpoints: UsedEtcd::of(seen).kubeadm_endpoints(),
@@ -524,7 +525,7 @@ fn is_same_list(a: &str, b: &str) -> bool {
 }
 
 /// Warns about API servers that a restore stopped and did not restart.
-fn stopped_warning(nodes: &[Observed<'_>]) -> Option<Diagnostic> {
+fn stopped_warning(nodes: &[ApiServerReplies<'_>]) -> Option<Diagnostic> {
     let stopped = nodes.iter().filter(|node| node.manifest == &Reply::Absent);
     let stopped = stopped.filter(|node| matches!(node.stopped, Reply::File(_)));
     let names: Vec<&str> = stopped.map(|node| node.name.as_str()).collect();

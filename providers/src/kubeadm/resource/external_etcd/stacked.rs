@@ -32,7 +32,7 @@ record! {
 
 attributes! {
     /// The attributes that make the members' settings survive `kubeadm upgrade`.
-    pub(crate) struct Stacked {
+    pub(crate) struct StackedAttrs {
         /// The `data_dir` and the `extra_args` that all members have. While they are stacked, these
         /// replace the same settings in kubeadm's ConfigMap. Sensitive flags are left out.
         optional member_settings: Option<MemberSettings> [write_only().may_be_sensitive()] = None,
@@ -53,9 +53,9 @@ pub(crate) fn digest_in(reply: &Reply) -> Option<String> {
 /// ConfigMap, and would drop every flag that only the manifest has.
 pub(crate) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut Planned) {
     let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
-    let recorded = Stacked::of(seen).kubeadm_member_settings();
+    let recorded = StackedAttrs::of(seen).kubeadm_member_settings();
     planned.after =
-        attrs::with(&planned.after, [Stacked::kubeadm_member_settings(recorded.clone())]);
+        attrs::with(&planned.after, [StackedAttrs::kubeadm_member_settings(recorded.clone())]);
     if UsedEtcd::of(request.proposed).stacked() != Some(true) {
         return;
     }
@@ -71,7 +71,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut 
     let note = "give kubeadm's ConfigMap the members' flags, so that `kubeadm upgrade` keeps them";
     planned.notes.push(note.to_owned());
     planned.after =
-        attrs::with(&planned.after, [Stacked::kubeadm_member_settings(wanted.digest())]);
+        attrs::with(&planned.after, [StackedAttrs::kubeadm_member_settings(wanted.digest())]);
     // Its member may just have restarted.
     planned.steps.push(restart::until_ready(via));
     planned.steps.push(client::set_local_etcd(via, wanted));
@@ -79,7 +79,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>, via: Option<&Host>, planned: &mut 
 
 /// Returns `None` if the object leaves the section alone.
 fn wanted_settings(object: &Value) -> Option<LocalEtcd> {
-    let MemberSettings { data_dir, extra_args } = Stacked::of(object).member_settings()?;
+    let MemberSettings { data_dir, extra_args } = StackedAttrs::of(object).member_settings()?;
     let mut flags = BTreeMap::new();
     // Every node can read the ConfigMap, and a saved plan has the step.
     if !extra_args.is_secret() {
@@ -147,7 +147,7 @@ mod tests {
         let config = quota();
         let current = wanted_settings(&config).unwrap().digest();
         for (recorded, steps) in [(None, 0), (Some(current), 0), (Some("other".to_owned()), 2)] {
-            let prior = attrs::with(&config, [Stacked::kubeadm_member_settings(recorded)]);
+            let prior = attrs::with(&config, [StackedAttrs::kubeadm_member_settings(recorded)]);
             let case = crate::testing::PlanCase::of(&config).prior(&prior);
             let mut planned = Planned::new(config.clone(), Vec::new());
             plan(&case.request(), Some(&crate::testing::host("cp0")), &mut planned);

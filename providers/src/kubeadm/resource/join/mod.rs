@@ -3,8 +3,8 @@
 //! The bootstrap token is generated at apply time and never appears in the state, a plan or a
 //! command line. Both hosts hold it briefly in a root-only file. A control plane node gets the keys
 //! from the state, and the declared files. kubeadm reads the settings from the cluster, so the
-//! declared ones are uploaded first, unless they are [untried](crate::kubeadm::safety::untried_settings). That node
-//! must already have the etcd CA certificate and its own etcd client certificate.
+//! declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`). That
+//! node must already have the etcd CA certificate and its own etcd client certificate.
 
 pub(crate) mod registered;
 mod reregistration;
@@ -36,7 +36,7 @@ use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
-use crate::kubeadm::spec::registration::{Flags, Registration, RegistrationAttrs};
+use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
 use crate::kubeadm::turn::restart;
 use crate::tls::random_hex;
 use crate::{attrs, import_id};
@@ -46,7 +46,7 @@ const JOIN_CONFIG: &str = "/etc/kubernetes/kubeadm-join.yaml";
 
 attributes! {
     /// The attributes of a node.
-    struct Node {
+    struct JoinAttrs {
         /// The host, a `data.host`.
         required host: ManagedHost,
         // Validating the hostname would not help, because the name of another node is valid too.
@@ -59,7 +59,7 @@ attributes! {
         /// The IP address that a new node registers, if one of its interfaces has it.
         optional address: Option<String> [write_only()] = None,
         /// The flags that kubeadm or the operator has given to the kubelet.
-        computed found_flags: Option<Flags> [volatile()],
+        computed found_flags: Option<KubeletFlags> [volatile()],
         /// True if its Node object is gone, or lacks the role of a control plane node.
         computed unregistered: Option<bool> [volatile()],
         /// For a worker, the host of the control plane node through which it leaves.
@@ -75,7 +75,12 @@ pub struct KubeadmJoin;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let about = "A node of a Kubernetes cluster, set up by `kubeadm join`.";
-    Schema::new("kubeadm_join", 0, about, [Node::schema(), RegistrationAttrs::schema()].concat())
+    Schema::new(
+        "kubeadm_join",
+        0,
+        about,
+        [JoinAttrs::schema(), RegistrationAttrs::schema()].concat(),
+    )
 });
 
 impl Resource for KubeadmJoin {
@@ -84,7 +89,7 @@ impl Resource for KubeadmJoin {
     }
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
-        let name = Node::read(config)?.node_name;
+        let name = JoinAttrs::read(config)?.node_name;
         if id == name {
             return Ok(config.clone());
         }
@@ -95,7 +100,7 @@ impl Resource for KubeadmJoin {
 
     /// The kubeconfig may embed the node's private key, so no reply has its content.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
-        let Some(host) = Node::of(attrs).host() else { return Vec::new() };
+        let Some(host) = JoinAttrs::of(attrs).host() else { return Vec::new() };
         let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), registered::ask_flags(&host)];
         asks.extend(node_host(attrs).iter().flat_map(reregistration::asks));
         asks
@@ -104,14 +109,14 @@ impl Resource for KubeadmJoin {
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
         if has_kubeconfig || files::is_on_directory_host(attrs) {
-            let flags = Node::found_flags(replies.get(1).and_then(registered::flags_in));
+            let flags = JoinAttrs::found_flags(replies.get(1).and_then(registered::flags_in));
             let is_unregistered = match (node_host(attrs), replies) {
                 (Some(node), [_kubeconfig, _flags, rest @ ..]) => {
                     reregistration::is_needed(&node, rest)
                 }
                 _ => false,
             };
-            let seen = [flags, Node::unregistered(is_unregistered.then_some(true))];
+            let seen = [flags, JoinAttrs::unregistered(is_unregistered.then_some(true))];
             Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
         } else {
             Seen::Absent
@@ -119,21 +124,21 @@ impl Resource for KubeadmJoin {
     }
 
     fn expected(&self, stored: Value) -> Value {
-        attrs::with(&stored, [Node::found_flags(None), Node::unregistered(None)])
+        attrs::with(&stored, [JoinAttrs::found_flags(None), JoinAttrs::unregistered(None)])
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        let node = Node::read(request.proposed)?;
+        let node = JoinAttrs::read(request.proposed)?;
         let cluster_object = cluster_of(request.config);
         let cluster = ControlPlaneAttrs::read(cluster_object)?;
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
         let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
-        let found = Node::found_flags(Node::of(request.proposed).found_flags());
+        let found = JoinAttrs::found_flags(JoinAttrs::of(request.proposed).found_flags());
         let computed = [
-            Node::via(leaves_via),
-            Node::control_plane(is_control_plane),
+            JoinAttrs::via(leaves_via),
+            JoinAttrs::control_plane(is_control_plane),
             found,
-            Node::unregistered(None),
+            JoinAttrs::unregistered(None),
         ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
@@ -143,7 +148,7 @@ impl Resource for KubeadmJoin {
             }
         }
         if let Some(prior) = request.prior {
-            if node.must_rejoin(&Node::read(prior)?, is_control_plane) {
+            if node.must_rejoin(&JoinAttrs::read(prior)?, is_control_plane) {
                 planned.replace = Some("its host, role or node name changes".to_owned());
             } else {
                 converge(request, prior, cluster.via.as_deref(), &mut planned)?;
@@ -159,7 +164,7 @@ impl Resource for KubeadmJoin {
             return Err(node.cannot_join("no node is known to have an API server"));
         };
         // A replacement first removes the old node, and with it the API server on `via`.
-        let replaced_host = request.replaced.and_then(|replaced| Node::of(replaced).host());
+        let replaced_host = request.replaced.and_then(|replaced| JoinAttrs::of(replaced).host());
         if replaced_host.is_some_and(|host| host.is_same_machine(&via)) {
             return Err(node.cannot_join("it would have to join through itself"));
         }
@@ -184,7 +189,7 @@ impl Resource for KubeadmJoin {
     /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
     /// certificates and data of an etcd member on the same host.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
-        let Ok(node) = Node::read(request.prior) else { return Vec::new() };
+        let Ok(node) = JoinAttrs::read(request.prior) else { return Vec::new() };
         // Nothing runs on a directory host.
         if node.host.is_dir() {
             return Vec::new();
@@ -230,7 +235,7 @@ impl Resource for KubeadmJoin {
         if !steps.iter().any(node::sets_up_node) {
             return Ok(Realized { after, steps });
         }
-        let node = Node::read(&after)?;
+        let node = JoinAttrs::read(&after)?;
         let cluster_object = cluster_of(&request.config);
         let Some(capture) = cluster::unseal(cluster_object, env)? else {
             return Err(node.cannot_join("the keys are not captured"));
@@ -242,7 +247,7 @@ impl Resource for KubeadmJoin {
         let socket = Options::of(cluster_object).cri_socket();
         let control_plane = nodes.get(&node.node_name);
         let registration = Registration::of(&after);
-        let address = Node::of(&request.config).address();
+        let address = JoinAttrs::of(&request.config).address();
         let facts = Facts::about(&request.config);
         let settings = NodeSettings {
             name: Some(&node.node_name),
@@ -298,9 +303,9 @@ fn converge(
         via,
         recorded: Registration::of(prior),
         wanted: Registration::of(request.proposed),
-        found: Node::of(prior).found_flags(),
+        found: JoinAttrs::of(prior).found_flags(),
     };
-    if Node::of(prior).unregistered() == Some(true)
+    if JoinAttrs::of(prior).unregistered() == Some(true)
         && let Some(via) = via
     {
         registered.repair(via, planned);
@@ -310,7 +315,7 @@ fn converge(
 
 /// Returns the name and the host of a `kubeadm_join` object that is a worker.
 pub(crate) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
-    let node = Node::of(object);
+    let node = JoinAttrs::of(object);
     if node.control_plane() == Some(true) {
         return None;
     }
@@ -319,13 +324,13 @@ pub(crate) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
 
 /// Returns the name of a `kubeadm_join` object that is a control plane node.
 pub(crate) fn control_plane_name(object: &Value) -> Option<String> {
-    let node = Node::of(object);
+    let node = JoinAttrs::of(object);
     if node.control_plane() == Some(true) { node.node_name() } else { None }
 }
 
 /// Returns the node of a `kubeadm_join` object, unless it is on a directory host.
 pub(crate) fn node_host(object: &Value) -> Option<NodeHost> {
-    let node = Node::of(object);
+    let node = JoinAttrs::of(object);
     let host = node.host().filter(|host| !host.is_dir())?.into_host();
     Some(NodeHost {
         name: node.node_name()?,
@@ -336,16 +341,20 @@ pub(crate) fn node_host(object: &Value) -> Option<NodeHost> {
 
 /// Returns the name of a `kubeadm_join` object that is declared to have no taints.
 pub(crate) fn untainted_name(object: &Value) -> Option<String> {
-    if Registration::of(object).taints?.is_empty() { Node::of(object).node_name() } else { None }
+    if Registration::of(object).taints?.is_empty() {
+        JoinAttrs::of(object).node_name()
+    } else {
+        None
+    }
 }
 
 fn cluster_of(config: &Value) -> &Value {
-    config.attr(Names::<Node>::cluster).unwrap_or(&Value::NULL)
+    config.attr(Names::<JoinAttrs>::cluster).unwrap_or(&Value::NULL)
 }
 
-impl Node {
+impl JoinAttrs {
     /// Returns true if the node differs from `prior` in what kubeadm cannot change after a join.
-    fn must_rejoin(&self, prior: &Node, is_control_plane: bool) -> bool {
+    fn must_rejoin(&self, prior: &JoinAttrs, is_control_plane: bool) -> bool {
         let changes_host = !prior.host.is_same_machine(&self.host);
         let changes_name = prior.node_name != self.node_name;
         // An imported node has no recorded role.
@@ -387,7 +396,7 @@ impl Node {
     }
 
     /// Returns the steps that join the node with a new bootstrap token from the control plane node
-    /// `via`. `keys` are the [`Node::key_files`], and are empty for a worker.
+    /// `via`. `keys` are the [`JoinAttrs::key_files`], and are empty for a worker.
     fn join(
         &self,
         request: &PlanRequest<'_>,
@@ -482,7 +491,7 @@ mod tests {
 
     #[test]
     fn host_cannot_choose_the_node_that_is_deleted() {
-        let name = Node::schema().into_iter().find(|attr| attr.name == "node_name").unwrap();
+        let name = JoinAttrs::schema().into_iter().find(|attr| attr.name == "node_name").unwrap();
         assert!(matches!(name.role, Role::Required));
     }
 }

@@ -24,7 +24,7 @@ use crate::kube_formats::taint::{Taint, TaintChange};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::node_host::NodeHost;
-use crate::kubeadm::spec::registration::{Flags, Registration, RegistrationAttrs};
+use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
 
 /// Where kubeadm writes the kubelet's flags.
 const FLAGS_FILE: &str = "/var/lib/kubelet/kubeadm-flags.env";
@@ -38,7 +38,7 @@ pub(crate) struct Registered<'a> {
     pub recorded: Registration,
     pub wanted: Registration,
     /// The flags in [`FLAGS_FILE`], if it was read.
-    pub found: Option<Flags>,
+    pub found: Option<KubeletFlags>,
 }
 
 impl Registered<'_> {
@@ -130,8 +130,8 @@ fn takes_no_pods(name: &str) -> Diagnostic {
 /// Says how to give the flags with these `names` their wanted values, unless they have them.
 fn describe_edits<'n>(
     names: impl IntoIterator<Item = &'n str>,
-    found: &Flags,
-    wanted: &Flags,
+    found: &KubeletFlags,
+    wanted: &KubeletFlags,
 ) -> Option<String> {
     let differing = names.into_iter().filter(|name| found.get(*name) != wanted.get(*name));
     let edits: Vec<_> =
@@ -148,7 +148,7 @@ pub(crate) fn ask_flags(host: &Host) -> Ask {
 }
 
 /// Parses the reply to [`ask_flags`].
-pub(crate) fn flags_in(reply: &Reply) -> Option<Flags> {
+pub(crate) fn flags_in(reply: &Reply) -> Option<KubeletFlags> {
     let Reply::File(file) = reply else { return None };
     let text = String::from_utf8_lossy(file.content.as_ref()?);
     let line = text.lines().rev().find_map(|line| line.strip_prefix("KUBELET_KUBEADM_ARGS="))?;

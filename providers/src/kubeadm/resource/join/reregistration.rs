@@ -14,12 +14,12 @@ use super::registered::Registered;
 use crate::host::{steps, unit};
 use crate::kube_formats::node_marks::{self, NodeMarks};
 use crate::kube_formats::taint::TaintChange;
-use crate::kubeadm::api::client::{self, Route};
+use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
 use crate::kubeadm::api::response::{object_in, why_unusable};
 use crate::kubeadm::commands::node::runs;
-use crate::kubeadm::observe::startup::{self, Stop};
+use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
 use crate::kubeadm::turn::restart;
@@ -35,7 +35,7 @@ pub(crate) fn asks(node: &NodeHost) -> [Ask; 2] {
 
 /// Queries the Node object with the kubelet's own credentials, so no other host is needed.
 fn ask_object(node: &NodeHost) -> Ask {
-    let route = Route::Kubeconfig(KUBELET_CONF.to_owned());
+    let route = ApiRoute::Kubeconfig(KUBELET_CONF.to_owned());
     client::get(&node.host, route, &format!("/api/v1/nodes/{}", node.name))
 }
 
@@ -69,7 +69,7 @@ impl Registered<'_> {
         let mark = request::call(&mark, format!("give {name} its role and its taints"));
         planned.steps.extend([
             restart::until_ready(via),
-            startup::gate(host, Stop::kubelet()),
+            startup::gate(host, NodeStop::kubelet()),
             unit::unit(host, KUBELET, UnitVerb::Restart),
             Step::on(host, wait),
             Step::on(via, mark),

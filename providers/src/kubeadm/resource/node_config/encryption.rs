@@ -8,7 +8,7 @@ use quorate_engine::world::{Op, Step};
 use super::NodeAttrs;
 use crate::attrs;
 use crate::attrs::typed::Names;
-use crate::kubeadm::observe::condition::Running;
+use crate::kubeadm::observe::condition::RunningNode;
 use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, file_for, is_declared};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 use crate::kubeadm::spec::declared_file::secret;
@@ -28,7 +28,7 @@ impl KeyInstallation {
     /// Returns `None` unless the `wanted` settings declare keys.
     pub fn of(
         config: &Value,
-        running: &Running,
+        running: &RunningNode,
         recorded: &Declared,
         wanted: &Declared,
     ) -> Option<KeyInstallation> {
@@ -66,7 +66,7 @@ pub(crate) fn check(config: &Value) -> Result<(), Refusal> {
 /// Refuses to turn encryption on with a file that the operator has put on the hosts. Its first key
 /// would encrypt before the other API servers have it.
 pub(crate) fn check_not_undeclared(
-    running: &Running,
+    running: &RunningNode,
     recorded: &Declared,
     wanted: &Declared,
 ) -> Result<(), Refusal> {

@@ -10,15 +10,15 @@ use quorate_engine::world::{Host, Op, Step};
 use super::{NodeAttrs, versions};
 use crate::host::facts::Facts;
 use crate::kubeadm::commands::backup::Backups;
-use crate::kubeadm::commands::binaries::{self, Binary, Digests, UNIT_FILES};
-use crate::kubeadm::observe::condition::{Condition, Running};
+use crate::kubeadm::commands::binaries::{self, Binary, FileDigests, UNIT_FILES};
+use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
 use crate::kubeadm::observe::reading::KUBELET;
 
 /// Returns the version to install on a node, if it lacks any of its [`binaries::installed_files`].
 pub(crate) fn needed(
     request: &PlanRequest<'_>,
-    running: &Running,
-    condition: &Condition,
+    running: &RunningNode,
+    condition: &NodeCondition,
 ) -> Option<String> {
     let version = versions::wanted_version(request.proposed)?;
     let wanted = declared_digests(request.proposed)?;
@@ -44,10 +44,11 @@ pub(crate) fn needed(
     (installed != Some(wanted)).then_some(version)
 }
 
-/// Returns the digests that an object gives the [`binaries::installed_files`], or `None` if it manages none.
-fn declared_digests(object: &Value) -> Option<Digests> {
+/// Returns the digests that an object gives the [`binaries::installed_files`], or `None` if it
+/// manages none.
+fn declared_digests(object: &Value) -> Option<FileDigests> {
     let checksums = NodeAttrs::of(object).binary_checksums()?;
-    let mut digests = Digests::new();
+    let mut digests = FileDigests::new();
     for binary in Binary::ALL {
         digests.insert(binary.active(), checksums.get(binary.name())?.clone());
     }
@@ -60,7 +61,7 @@ fn declared_digests(object: &Value) -> Option<Digests> {
 /// Warns if a drop-in overrides Quorate's, so that the declared version does not reach the kubelet.
 pub(crate) fn override_warning(
     request: &PlanRequest<'_>,
-    condition: &Condition,
+    condition: &NodeCondition,
 ) -> Option<Diagnostic> {
     let node = NodeAttrs::of(request.proposed);
     let version = node.kubernetes_version()?;
@@ -84,7 +85,8 @@ pub(crate) fn override_warning(
     Some(Diagnostic::warning("Node does not run Quorate's kubelet", detail).help(help))
 }
 
-/// Backs up the [`binaries::installed_files`]. A node with packages has none, which a resumed run must still know.
+/// Backs up the [`binaries::installed_files`]. A node with packages has none, which a resumed run
+/// must still know.
 pub(crate) fn back_up(host: &Host) -> Vec<Step> {
     binaries::installed_files()
         .iter()

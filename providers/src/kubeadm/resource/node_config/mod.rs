@@ -33,8 +33,8 @@ use quorate_engine::world::{Ask, Reply, Step};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::kubeadm::api::request;
-use crate::kubeadm::observe::condition::{Condition, Running};
-use crate::kubeadm::observe::drift::{self, Drift};
+use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
+use crate::kubeadm::observe::drift::{self, NodeDrift};
 use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
@@ -75,11 +75,11 @@ attributes! {
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.
         computed drift: Option<BTreeMap<String, Vec<String>>>,
         /// What the node has that is not declared. Null until kubeadm has set it up.
-        computed running: Option<Running> [bookkeeping()],
+        computed running: Option<RunningNode> [bookkeeping()],
         /// While the node is `stacked`, `etcd.local` of kubeadm's ConfigMap, as JSON.
         computed local_etcd: Option<String> [bookkeeping()],
         /// What the refresh has found.
-        computed condition: Option<Condition> [volatile()],
+        computed condition: Option<NodeCondition> [volatile()],
         /// The configured settings as JSON, which a refresh has kubeadm check.
         computed queried: Option<String> [volatile()],
     }
@@ -94,7 +94,7 @@ pub(crate) fn has_api_server(object: &Value) -> bool {
 /// Returns the state in which a refresh has found a node.
 pub(crate) fn state_of(object: &Value) -> NodeState {
     let node = NodeAttrs::of(object);
-    node.condition().unwrap_or(Condition::HEALTHY).state(node.running().is_some())
+    node.condition().unwrap_or(NodeCondition::HEALTHY).state(node.running().is_some())
 }
 
 /// Returns true if a refresh has found that the node's API server is not ready.
@@ -180,8 +180,8 @@ impl Resource for KubeadmNode {
 
     fn expected(&self, stored: Value) -> Value {
         let healthy = [
-            NodeAttrs::drift(Drift::new()),
-            NodeAttrs::condition(Condition::HEALTHY),
+            NodeAttrs::drift(NodeDrift::new()),
+            NodeAttrs::condition(NodeCondition::HEALTHY),
             NodeAttrs::queried(None),
         ];
         attrs::with(&stored, healthy)

@@ -8,32 +8,32 @@ use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 
 use super::encryption::{self, KeyInstallation};
-use super::steps::{Procedure, Work};
+use super::steps::{Procedure, Reconfiguration};
 use super::versions::{self, NodeVersions};
 use super::{NodeAttrs, RENEW_ONLY, SCHEMA, installation, version_checks, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::host::files;
 use crate::kube_formats::fields;
-use crate::kubeadm::observe::condition::{Condition, Running};
-use crate::kubeadm::observe::drift::{CONFIG_MAPS, Drift, SERVING_CERTIFICATE};
+use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
+use crate::kubeadm::observe::drift::{CONFIG_MAPS, NodeDrift, SERVING_CERTIFICATE};
 use crate::kubeadm::observe::other_pods;
 use crate::kubeadm::observe::reading::KUBELET;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
-use crate::kubeadm::turn::order::{Attempt, Precedence};
+use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 
 /// The inputs of a plan, parsed.
-struct Case<'a> {
+struct NodeCase<'a> {
     request: &'a PlanRequest<'a>,
     node: NodeAttrs,
     /// The settings that the node was last given. For a new object, the wanted ones.
     recorded: Declared,
     wanted: Declared,
-    drift: Drift,
-    condition: Condition,
+    drift: NodeDrift,
+    condition: NodeCondition,
     /// True if the plan ignores the configuration and repairs no drift.
     is_renewal_only: bool,
 }
@@ -43,13 +43,13 @@ struct Case<'a> {
 pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let seen = NodeAttrs::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
     let wanted = Declared::known(request.proposed)?;
-    let mut case = Case {
+    let mut case = NodeCase {
         request,
         node: NodeAttrs::read(request.proposed)?,
         recorded: request.prior.map_or_else(|| Ok(wanted.clone()), Declared::of)?,
         wanted,
         drift: seen.drift().unwrap_or_default(),
-        condition: seen.condition().unwrap_or(Condition::HEALTHY),
+        condition: seen.condition().unwrap_or(NodeCondition::HEALTHY),
         is_renewal_only: request.config.attr(RENEW_ONLY).is_some(),
     };
     // The refresh of a replaced object has read the old host.
@@ -58,7 +58,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     case.node.local_etcd.clone_from(&local_etcd);
     let computed = [
         NodeAttrs::local_etcd(local_etcd),
-        NodeAttrs::drift(Drift::new()),
+        NodeAttrs::drift(NodeDrift::new()),
         NodeAttrs::running(running.clone()),
         NodeAttrs::condition(seen.condition()),
         NodeAttrs::queried(None),
@@ -90,13 +90,13 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     // `rollout/upgrade.rs` adds the steps of an upgrade.
     if !planned.steps.is_empty() || case.awaits_upgrade() {
         planned.steps.push(waits::read_again(&case.node));
-        let settled = attrs::with(&planned.after, [NodeAttrs::condition(Condition::HEALTHY)]);
+        let settled = attrs::with(&planned.after, [NodeAttrs::condition(NodeCondition::HEALTHY)]);
         planned.after = attrs::with_unknown(&settled, &SCHEMA, &[Names::<NodeAttrs>::running]);
     }
     Ok(planned)
 }
 
-impl Case<'_> {
+impl NodeCase<'_> {
     /// Plans for a host that `kubeadm init` or `kubeadm join` is about to give the wanted settings.
     fn await_setup(&self, planned: &mut Planned) -> Result<(), Refusal> {
         if self.is_renewal_only {
@@ -109,11 +109,15 @@ impl Case<'_> {
     }
 
     /// Looks up the node's change in the decision table, and plans it.
-    fn converge(&self, running: Option<&Running>, planned: &mut Planned) -> Result<(), Refusal> {
+    fn converge(
+        &self,
+        running: Option<&RunningNode>,
+        planned: &mut Planned,
+    ) -> Result<(), Refusal> {
         let mut notes = Vec::new();
         let mut work = match running {
             Some(running) => self.demanded_work(running, &mut notes, planned)?,
-            None => Work::default(),
+            None => Reconfiguration::default(),
         };
         let state = self.condition.state(running.is_some());
         let change = decide(&self.node.node_name, state, self.demand(running, &work));
@@ -140,8 +144,8 @@ impl Case<'_> {
     /// Plans the steps of some work, and their rollback.
     fn change(
         &self,
-        running: &Running,
-        work: Work,
+        running: &RunningNode,
+        work: Reconfiguration,
         notes: Vec<String>,
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
@@ -181,12 +185,12 @@ impl Case<'_> {
     /// node cannot get.
     fn demanded_work(
         &self,
-        running: &Running,
+        running: &RunningNode,
         notes: &mut Vec<String>,
         planned: &mut Planned,
-    ) -> Result<Work, Refusal> {
+    ) -> Result<Reconfiguration, Refusal> {
         self.check_address()?;
-        let mut work = Work::default();
+        let mut work = Reconfiguration::default();
         if !self.is_renewal_only {
             self.check_version()?;
             self.check_cgroup_driver(running)?;
@@ -198,7 +202,7 @@ impl Case<'_> {
             }
             self.check_effect(planned)?;
             // The state must not record settings that the node does not get.
-            if work != Work::default() {
+            if work != Reconfiguration::default() {
                 self.check_no_obstacle()?;
             }
             planned.warnings.extend(self.unchecked_warning());
@@ -219,8 +223,8 @@ impl Case<'_> {
         Ok(work)
     }
 
-    fn demand(&self, running: Option<&Running>, work: &Work) -> NodeDemand {
-        let has_work = *work != Work::default();
+    fn demand(&self, running: Option<&RunningNode>, work: &Reconfiguration) -> NodeDemand {
+        let has_work = *work != Reconfiguration::default();
         if self.is_renewal_only {
             return if has_work { NodeDemand::Renewal } else { NodeDemand::Unchanged };
         }
@@ -256,7 +260,7 @@ impl Case<'_> {
     }
 
     /// Returns the declared version if the ConfigMaps have it, and the node does not yet.
-    fn cluster_version(&self, running: &Running) -> Option<String> {
+    fn cluster_version(&self, running: &RunningNode) -> Option<String> {
         let declared = self.declared_version()?;
         if self.condition.upgrade.config_map.as_ref() != Some(&declared) {
             return None;
@@ -266,7 +270,7 @@ impl Case<'_> {
 
     /// A node that somebody's `kubeadm upgrade` has not reached yet would put its old version back
     /// into the ConfigMap, from which the upgrade of the remaining nodes takes the new one.
-    fn yield_to_manual_upgrade(&mut self, running: &Running) {
+    fn yield_to_manual_upgrade(&mut self, running: &RunningNode) {
         let Some(own) = &running.version else { return };
         let Some(recorded) = &self.condition.upgrade.config_map else { return };
         if !is_behind(Some(own), recorded) {
@@ -285,15 +289,15 @@ impl Case<'_> {
     }
 
     /// Returns true if the node is half upgraded, and its old version is declared again.
-    fn is_upgrade_withdrawn(&self, running: &Running) -> bool {
+    fn is_upgrade_withdrawn(&self, running: &RunningNode) -> bool {
         self.condition.upgrade.is_unfinished && self.declared_version() == running.version
     }
 
     /// Takes a half-upgraded node back to its old version.
     fn add_return(
         &self,
-        running: &Running,
-        work: &mut Work,
+        running: &RunningNode,
+        work: &mut Reconfiguration,
         notes: &mut Vec<String>,
     ) -> Result<(), Refusal> {
         let Some(old) = &running.version else { return Ok(()) };
@@ -318,7 +322,7 @@ impl Case<'_> {
         let condition = &self.condition;
         let is_resumed = !condition.unfinished.is_empty() || condition.upgrade.is_unfinished;
         let is_broken = condition.failing().iter().any(|part| !part.is_shared());
-        Precedence::of(Attempt::resumed_if(is_resumed), condition.is_unready, is_broken)
+        Precedence::of(NodeAttempt::resumed_if(is_resumed), condition.is_unready, is_broken)
     }
 
     fn is_control_plane(&self) -> bool {
@@ -326,7 +330,7 @@ impl Case<'_> {
     }
 
     /// Adds what the configuration changes.
-    fn add_changed_settings(&self, work: &mut Work) {
+    fn add_changed_settings(&self, work: &mut Reconfiguration) {
         let before = self.recorded.cluster_fields();
         let after = self.wanted.cluster_fields();
         for path in fields::differing(&before, &after) {
@@ -342,8 +346,8 @@ impl Case<'_> {
             }
         }
         // A worker has nothing but its kubelet.
-        if !self.is_control_plane() && *work != Work::default() {
-            *work = Work::default();
+        if !self.is_control_plane() && *work != Reconfiguration::default() {
+            *work = Reconfiguration::default();
             work.reconfigure_kubelet();
         }
     }
@@ -351,8 +355,8 @@ impl Case<'_> {
     /// Adds the encryption configuration, if the API server may have other keys than it should.
     fn add_keys(
         &self,
-        running: &Running,
-        work: &mut Work,
+        running: &RunningNode,
+        work: &mut Reconfiguration,
         notes: &mut Vec<String>,
     ) -> Result<(), Refusal> {
         let keys = KeyInstallation::of(self.request.config, running, &self.recorded, &self.wanted);
@@ -374,14 +378,14 @@ impl Case<'_> {
         Ok(())
     }
 
-    fn add_file(&self, work: &mut Work, path: &str) {
+    fn add_file(&self, work: &mut Reconfiguration, path: &str) {
         work.files.insert(path.to_owned());
         let readers = Component::ALL.into_iter();
         work.restarted.extend(readers.filter(|component| self.wanted.mounts(*component, path)));
     }
 
     /// Adds the repair of what was changed outside of Quorate. Nothing is undone without a note.
-    fn add_drift(&self, work: &mut Work, notes: &mut Vec<String>) {
+    fn add_drift(&self, work: &mut Reconfiguration, notes: &mut Vec<String>) {
         for (part, changes) in &self.drift {
             let mut place = format!("{part} on {}", self.node.node_name);
             match part.as_str() {
@@ -403,8 +407,8 @@ impl Case<'_> {
     /// Adds the renewal of kubeadm's certificates, if it is due or requested.
     fn add_renewal(
         &self,
-        running: &Running,
-        work: &mut Work,
+        running: &RunningNode,
+        work: &mut Reconfiguration,
         notes: &mut Vec<String>,
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
@@ -462,7 +466,7 @@ impl Case<'_> {
     }
 
     /// An interrupted run may have changed files that the programs have not loaded yet.
-    fn add_unfinished(&self, work: &mut Work, notes: &mut Vec<String>) {
+    fn add_unfinished(&self, work: &mut Reconfiguration, notes: &mut Vec<String>) {
         notes.push(format!("finish the interrupted change of {}", self.node.node_name));
         work.is_resumed = true;
         for name in &self.condition.unfinished {
@@ -542,7 +546,7 @@ impl Case<'_> {
 
     /// A kubelet that restarts with another driver stops every pod of its node at once: workloads
     /// that nothing has drained, and any stacked member, whether or not its cluster can spare it.
-    fn check_cgroup_driver(&self, running: &Running) -> Result<(), Refusal> {
+    fn check_cgroup_driver(&self, running: &RunningNode) -> Result<(), Refusal> {
         let Some(current) = &running.cgroup_driver else { return Ok(()) };
         let Some(wanted) = self.wanted.kubelet_fields().remove("cgroupDriver") else {
             return Ok(());
@@ -574,7 +578,7 @@ impl Case<'_> {
     }
 
     /// Warns if encryption is no longer declared, because that does not turn it off.
-    fn encryption_warning(&self, running: &Running) -> Option<Diagnostic> {
+    fn encryption_warning(&self, running: &RunningNode) -> Option<Diagnostic> {
         let is_declared = self.wanted.encryption_file().is_some();
         let was_declared = self.recorded.encryption_file().is_some();
         if was_declared && !is_declared {
@@ -592,7 +596,7 @@ impl Case<'_> {
 }
 
 /// Adds what a changed field of the `ClusterConfiguration` affects.
-fn add_cluster_field(work: &mut Work, path: &str) {
+fn add_cluster_field(work: &mut Reconfiguration, path: &str) {
     work.uploads = true;
     if path == CERTIFICATE_LIFETIME {
         return work.renew();

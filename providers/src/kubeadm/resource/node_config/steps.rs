@@ -27,11 +27,11 @@ use crate::kubeadm::commands::backup::{self, CHANGE_DIR, UpgradeStage, backup_of
 use crate::kubeadm::commands::binaries::{self, Binary};
 use crate::kubeadm::commands::node;
 use crate::kubeadm::commands::programs::Programs;
-use crate::kubeadm::observe::condition::Running;
-use crate::kubeadm::observe::health::{Part, Parts, gate, probes};
+use crate::kubeadm::observe::condition::RunningNode;
+use crate::kubeadm::observe::health::{NodePart, Parts, gate, probes};
 use crate::kubeadm::observe::in_effect::{self, Expected};
 use crate::kubeadm::observe::reading::{ReadingRequest, Versions};
-use crate::kubeadm::observe::startup::{self, Change, Stop};
+use crate::kubeadm::observe::startup::{self, NextStart, NodeStop};
 use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, Inherited};
@@ -45,7 +45,7 @@ const SERVING_PAIR: [&str; 2] =
 
 /// What changes on a node.
 #[derive(Default, PartialEq)]
-pub(crate) struct Work {
+pub(crate) struct Reconfiguration {
     /// The declared files that are written or removed.
     pub files: BTreeSet<String>,
     pub keys: Option<KeyInstallation>,
@@ -66,7 +66,7 @@ pub(crate) struct Work {
     pub is_resumed: bool,
 }
 
-impl Work {
+impl Reconfiguration {
     pub fn install_keys(&mut self, keys: KeyInstallation) {
         self.keys = Some(keys);
         self.restarted.insert(Component::ApiServer);
@@ -114,10 +114,10 @@ impl Work {
 /// The change of one node.
 pub(crate) struct Procedure<'a> {
     pub node: &'a NodeAttrs,
-    pub running: &'a Running,
+    pub running: &'a RunningNode,
     pub recorded: &'a Declared,
     pub wanted: &'a Declared,
-    pub work: &'a Work,
+    pub work: &'a Reconfiguration,
     pub is_renewal_only: bool,
     /// The version that the ConfigMaps must keep, if an upgrade has not reached this node yet.
     pub cluster_version: Option<String>,
@@ -222,8 +222,11 @@ impl Procedure<'_> {
             settings: Some(Versions { recorded: self.wanted.clone(), wanted: self.wanted.clone() }),
         };
         let programs = Programs { components, has_kubelet: work.restarts_kubelet };
-        let change = Change { node, regenerated: work.regenerated.clone(), written, removed };
-        Some(startup::gate(self.host(), Stop { change: Some(change), ..Stop::of(programs) }))
+        let change = NextStart { node, regenerated: work.regenerated.clone(), written, removed };
+        Some(startup::gate(
+            self.host(),
+            NodeStop { change: Some(change), ..NodeStop::of(programs) },
+        ))
     }
 
     /// A healthy kubelet can still stop the static pods, as it does with another `staticPodPath`.
@@ -355,7 +358,7 @@ impl Procedure<'_> {
     /// Returns true if the node only gets new certificates. Nothing that is wrong with Kubernetes
     /// may undo that, or the certificates would expire as well.
     fn only_renews(&self) -> bool {
-        let mut renewal = Work::default();
+        let mut renewal = Reconfiguration::default();
         renewal.renew();
         self.is_renewal_only || *self.work == renewal
     }
@@ -367,18 +370,18 @@ impl Procedure<'_> {
             return true;
         }
         // A kubelet that is down stops nothing now, and restarts the pods when it is back.
-        if self.excused.contains(&Part::Kubelet) {
+        if self.excused.contains(&NodePart::Kubelet) {
             return false;
         }
         if component == Component::ApiServer {
             return self.is_serving || self.have_certificates_expired();
         }
-        !self.excused.contains(&Part::of(component))
+        !self.excused.contains(&NodePart::of(component))
     }
 
     /// Waits for what worked before, for the restarted components, and for the `required` parts.
     /// A change to a part that stays broken has not been tested, and must not reach a healthy node.
-    fn gate(&self, required: &[Part]) -> Option<Step> {
+    fn gate(&self, required: &[NodePart]) -> Option<Step> {
         if self.only_renews() {
             return None;
         }
@@ -386,16 +389,17 @@ impl Procedure<'_> {
         // The interrupted run may be what has broken a part. If it is not, the rollback ends the
         // resumption, and the next run excuses that part. The kubelet's turn comes later.
         if self.work.is_resumed {
-            let awaits_kubelet = self.work.restarts_kubelet && !required.contains(&Part::Kubelet);
-            let of_kubelet = [Part::Kubelet, Part::Node, Part::Resources];
+            let awaits_kubelet =
+                self.work.restarts_kubelet && !required.contains(&NodePart::Kubelet);
+            let of_kubelet = [NodePart::Kubelet, NodePart::Node, NodePart::Resources];
             excused.retain(|part| awaits_kubelet && of_kubelet.contains(part));
         }
         excused.retain(|part| !required.contains(part));
         for &component in &self.work.restarted {
-            excused.remove(&Part::of(component));
+            excused.remove(&NodePart::of(component));
             // It gets its lease through the node's own API server.
-            if let Some(lease) = Part::lease_of(component)
-                && !excused.contains(&Part::ApiServer)
+            if let Some(lease) = NodePart::lease_of(component)
+                && !excused.contains(&NodePart::ApiServer)
             {
                 excused.remove(&lease);
             }
@@ -405,10 +409,10 @@ impl Procedure<'_> {
 
     fn gate_after_kubelet(&self) -> Option<Step> {
         // Without the endpoint, the kubelet cannot report.
-        if self.excused.contains(&Part::Endpoint) {
-            return self.gate(&[Part::Kubelet]);
+        if self.excused.contains(&NodePart::Endpoint) {
+            return self.gate(&[NodePart::Kubelet]);
         }
-        self.gate(&[Part::Kubelet, Part::Node])
+        self.gate(&[NodePart::Kubelet, NodePart::Node])
     }
 
     fn host(&self) -> &Host {

@@ -7,7 +7,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{NodeEffect, Reply, Step};
 
 use super::{NodeAttrs, waits};
-use crate::kubeadm::observe::condition::Condition;
+use crate::kubeadm::observe::condition::NodeCondition;
 use crate::kubeadm::spec::version::is_behind;
 
 /// The versions of a node, such as `1.34.3`. A part that is half upgraded has its old version.
@@ -30,7 +30,7 @@ impl NodeVersions {
     pub fn of(object: &Value) -> Option<NodeVersions> {
         let node = NodeAttrs::of(object);
         let running = node.running()?;
-        let upgrade = node.condition().unwrap_or(Condition::HEALTHY).upgrade;
+        let upgrade = node.condition().unwrap_or(NodeCondition::HEALTHY).upgrade;
         Some(NodeVersions {
             components: running.version,
             kubelet: running.kubelet_version,

@@ -27,7 +27,7 @@ const SHORT_LIMIT: Duration = Duration::from_secs(60);
 const MAX_MESSAGE_LEN: usize = 300;
 
 #[derive(Serialize, Deserialize)]
-enum Awaited {
+enum NodeWait {
     /// The host has the kubelet's kubeconfig. If not, the wait fails at once.
     SetUp,
     /// An API server that is newer than its manifest runs, and `/readyz` returns 200.
@@ -54,7 +54,7 @@ pub(crate) enum OnCrash {
     KeepWaiting,
 }
 
-fn wait(host: &Host, awaited: Awaited, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+fn wait(host: &Host, awaited: NodeWait, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
     Step::on(
         host,
         Op::Await {
@@ -71,7 +71,7 @@ fn wait(host: &Host, awaited: Awaited, what: String, asks: Vec<Ask>, limit: Dura
 /// Fails unless kubeadm has set up the host.
 pub(crate) fn until_set_up(host: &Host) -> Step {
     let asks = vec![files::ask_secret(host, KUBELET_CONF)];
-    wait(host, Awaited::SetUp, "kubeadm has set up the node".to_owned(), asks, SHORT_LIMIT)
+    wait(host, NodeWait::SetUp, "kubeadm has set up the node".to_owned(), asks, SHORT_LIMIT)
 }
 
 /// Reads what the state records about a node.
@@ -82,7 +82,7 @@ pub(crate) fn read_again(node: &NodeAttrs) -> Step {
         settings: None,
     };
     let asks = vec![request::ask(&node.host, &request)];
-    wait(&node.host, Awaited::Read, "the node's files are read".to_owned(), asks, SHORT_LIMIT)
+    wait(&node.host, NodeWait::Read, "the node's files are read".to_owned(), asks, SHORT_LIMIT)
 }
 
 /// Waits for a process that is newer than the component's manifest, because the old one serves for
@@ -98,12 +98,12 @@ pub(crate) fn until_started(
     let mut asks = vec![node::process_since(host, &[name], Some(&component.manifest()))];
     let (awaited, what) = if component == Component::ApiServer {
         asks.push(client::readiness(host));
-        (Awaited::ApiServerReady, format!("the new {name} is ready"))
+        (NodeWait::ApiServerReady, format!("the new {name} is ready"))
     } else {
         // It listens once it has accepted its flags and kubeconfig. No client can verify its
         // self-signed certificate, but it answers a plain request with status 400.
         asks.push(steps::ask(host, Query::Http { url: format!("http://{listener}/healthz") }));
-        (Awaited::Listening, format!("the new {name} listens"))
+        (NodeWait::Listening, format!("the new {name} listens"))
     };
     if on_crash == OnCrash::Fail {
         let pod = format!("{name}-{}", node.node_name);
@@ -117,49 +117,49 @@ pub(crate) fn until_kubelet_is_healthy(host: &Host, settings: &Fields) -> Option
     let url = kubelet_url(settings)?;
     let asks = [Query::Http { url }, failure_log::query(None)].map(|query| steps::ask(host, query));
     let what = format!("{KUBELET} is healthy");
-    Some(wait(host, Awaited::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
+    Some(wait(host, NodeWait::KubeletHealthy, what, asks.into(), SHORT_LIMIT))
 }
 
 /// Waits for the kubeadm of an interrupted run, wherever that is installed.
 pub(crate) fn until_kubeadm_has_exited(host: &Host) -> Step {
     let asks = vec![steps::ask(host, Query::Executable { name: "kubeadm".to_owned() })];
     let what = "no earlier kubeadm is running".to_owned();
-    wait(host, Awaited::KubeadmExited, what, asks, node::LIMIT)
+    wait(host, NodeWait::KubeadmExited, what, asks, node::LIMIT)
 }
 
 /// Fails unless kubeadm's add-ons have a version. `ask` is from [`addons::ask`].
 pub(crate) fn until_addons_have(host: &Host, ask: Ask, version: &str) -> Step {
     let what = "kubeadm has upgraded its add-ons".to_owned();
-    wait(host, Awaited::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
+    wait(host, NodeWait::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
 }
 
 /// Returns true if a step is one of this module's waits.
 pub(crate) fn is_wait(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if Awaited::deserialize(condition).is_ok())
+    matches!(&step.op, Op::Await { condition, .. } if NodeWait::deserialize(condition).is_ok())
 }
 
 /// Evaluates a wait of a node's change.
 pub(crate) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
     // A change also has the waits of the `restart` module, whose conditions are not `Awaited`.
-    let Ok(awaited) = Awaited::deserialize(condition) else {
+    let Ok(awaited) = NodeWait::deserialize(condition) else {
         return restart::awaited(step, replies);
     };
     let pending = |why: &str| WaitStatus::Pending(why.to_owned());
     match (awaited, replies) {
-        (Awaited::SetUp, [Reply::File(_)]) => WaitStatus::Met,
-        (Awaited::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
-        (Awaited::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
-        (Awaited::KubeadmExited, _) => node::has_exited(replies),
-        (Awaited::AddonsHave(version), [reply]) => addons::status(reply, &version),
-        (Awaited::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
-        (Awaited::KubeletHealthy, _) => {
+        (NodeWait::SetUp, [Reply::File(_)]) => WaitStatus::Met,
+        (NodeWait::SetUp, _) => WaitStatus::Failed(format!("it has no {KUBELET_CONF}")),
+        (NodeWait::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
+        (NodeWait::KubeadmExited, _) => node::has_exited(replies),
+        (NodeWait::AddonsHave(version), [reply]) => addons::status(reply, &version),
+        (NodeWait::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
+        (NodeWait::KubeletHealthy, _) => {
             failure_log::explained(pending("it does not respond"), step, replies)
         }
-        (Awaited::ApiServerReady, [process, _, log @ ..]) => {
+        (NodeWait::ApiServerReady, [process, _, log @ ..]) => {
             unless_crashing(restart::has_started(&replies[..2]), process, log)
         }
-        (Awaited::Listening, [process, response, log @ ..]) => {
+        (NodeWait::Listening, [process, response, log @ ..]) => {
             let status = match response {
                 _ if !node::runs(process) => pending("the kubelet has not started it"),
                 Reply::Http { .. } => WaitStatus::Met,

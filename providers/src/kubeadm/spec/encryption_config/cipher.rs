@@ -13,21 +13,21 @@ use salsa20::cipher::{KeyIvInit as _, StreamCipher as _, StreamCipherSeek as _};
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
-use super::keyring::Keyring;
-use super::layout::Key;
+use super::keyring::EncryptionKeyring;
+use super::layout::EncryptionKey;
 use crate::kube_formats::encryption::key_name_in;
 
-type Block = [u8; 16];
+type CipherBlock = [u8; 16];
 
 /// Returns the key that has encrypted a value. It has no fingerprint unless the `keyring` has it.
-pub(crate) fn key_of(value: &[u8], keyring: &Keyring) -> Key {
-    let Some(name) = key_name_in(value) else { return Key::identity() };
+pub(crate) fn key_of(value: &[u8], keyring: &EncryptionKeyring) -> EncryptionKey {
+    let Some(name) = key_name_in(value) else { return EncryptionKey::identity() };
     for (key, provider) in keyring.providers() {
         if first_block(value, provider).is_some_and(|block| starts_object(&block)) {
             return key;
         }
     }
-    Key { name, fingerprint: None }
+    EncryptionKey { name, fingerprint: None }
 }
 
 /// Returns true if the API server could read this provider's secret, or if it needs none.
@@ -43,7 +43,7 @@ pub(crate) fn is_valid(provider: &Json) -> bool {
 }
 
 /// Recognizes Kubernetes' protobuf, CBOR and JSON.
-fn starts_object(block: &Block) -> bool {
+fn starts_object(block: &CipherBlock) -> bool {
     let is_json = block.starts_with(b"{\"") && block.is_ascii();
     block.starts_with(b"k8s\0") || block.starts_with(b"\xd9\xd9\xf7") || is_json
 }
@@ -55,11 +55,12 @@ fn secret_of(provider: &Json) -> Option<(&str, Zeroizing<Vec<u8>>)> {
     Some((kind, BASE64_STANDARD.decode(encoded.as_bytes()).ok()?.into()))
 }
 
-fn first_block(value: &[u8], provider: &Json) -> Option<Block> {
+fn first_block(value: &[u8], provider: &Json) -> Option<CipherBlock> {
     let (kind, secret) = secret_of(provider)?;
     let name = provider[kind]["keys"][0]["name"].as_str()?;
     let data = value.strip_prefix(format!("k8s:enc:{kind}:v1:{name}:").as_bytes())?;
-    let block_at = |offset: usize| -> Option<Block> { data.get(offset..)?.first_chunk().copied() };
+    let block_at =
+        |offset: usize| -> Option<CipherBlock> { data.get(offset..)?.first_chunk().copied() };
     match kind {
         // The nonce and the tag come first. The first 32 bytes of the stream are the tag's key.
         "secretbox" => {
@@ -89,7 +90,11 @@ fn aes(secret: &[u8]) -> Option<UnboundCipherKey> {
     UnboundCipherKey::new(algorithm, secret).ok()
 }
 
-fn decrypt(key: &DecryptingKey, initialization: Block, mut block: Block) -> Option<Block> {
+fn decrypt(
+    key: &DecryptingKey,
+    initialization: CipherBlock,
+    mut block: CipherBlock,
+) -> Option<CipherBlock> {
     key.decrypt(&mut block, DecryptionContext::Iv128(initialization.into())).ok()?;
     Some(block)
 }
@@ -119,20 +124,22 @@ mod tests {
         ),
     ];
 
-    fn keyring(kind: &str, secret: &str) -> Keyring {
+    fn keyring(kind: &str, secret: &str) -> EncryptionKeyring {
         let key = json!({ "name": "key1", "secret": BASE64_STANDARD.encode(secret.repeat(32)) });
-        Keyring::of(&json!({ "resources": [{ "providers": [{ kind: { "keys": [key] } }] }] }))
+        EncryptionKeyring::of(
+            &json!({ "resources": [{ "providers": [{ kind: { "keys": [key] } }] }] }),
+        )
     }
 
     #[test]
     fn another_secret_under_the_same_name_is_not_the_key_of_a_value() {
         for (kind, encoded) in VALUES {
             let value = BASE64_STANDARD.decode(encoded).unwrap();
-            let unknown = Key { name: format!("{kind}:key1"), fingerprint: None };
+            let unknown = EncryptionKey { name: format!("{kind}:key1"), fingerprint: None };
             assert!(!key_of(&value, &keyring(kind, "a")).is_unknown(), "{kind}");
             assert_eq!(key_of(&value, &keyring(kind, "b")), unknown);
             assert_eq!(key_of(&value[..40], &keyring(kind, "a")), unknown);
         }
-        assert_eq!(key_of(b"k8s\0", &Keyring::default()), Key::identity());
+        assert_eq!(key_of(b"k8s\0", &EncryptionKeyring::default()), EncryptionKey::identity());
     }
 }

@@ -18,28 +18,28 @@ pub(crate) const SECRETS: &str = "secrets";
 
 /// Identifies a key without revealing it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Key {
+pub struct EncryptionKey {
     /// `PROVIDER:NAME`, or `identity`.
     pub name: String,
     /// Tells apart keys of one name. `None` if the secret is not known, or not generated yet.
     pub fingerprint: Option<String>,
 }
 
-impl Key {
-    pub(crate) fn identity() -> Key {
-        Key { name: IDENTITY.to_owned(), fingerprint: None }
+impl EncryptionKey {
+    pub(crate) fn identity() -> EncryptionKey {
+        EncryptionKey { name: IDENTITY.to_owned(), fingerprint: None }
     }
 
     /// Identifies one of the [`single_providers`].
-    pub(crate) fn of(provider: &Json) -> Option<Key> {
+    pub(crate) fn of(provider: &Json) -> Option<EncryptionKey> {
         let (kind, settings) = provider.as_object()?.iter().next()?;
         let (name, material) = match kind.as_str() {
-            IDENTITY => return Some(Key::identity()),
+            IDENTITY => return Some(EncryptionKey::identity()),
             "kms" => (&settings["name"], settings),
             _ => (&settings["keys"][0]["name"], &settings["keys"][0]["secret"]),
         };
         let fingerprint = Some(sha256_hex(material.to_string().as_bytes()));
-        Some(Key { name: format!("{kind}:{}", name.as_str()?), fingerprint })
+        Some(EncryptionKey { name: format!("{kind}:{}", name.as_str()?), fingerprint })
     }
 
     /// Returns the name that `encryption_keys` uses.
@@ -62,13 +62,13 @@ impl Key {
     }
 
     /// Returns true if both read the same values. A KMS provider may change its other settings.
-    pub(crate) fn is_same(&self, other: &Key) -> bool {
+    pub(crate) fn is_same(&self, other: &EncryptionKey) -> bool {
         if self.has_secret() { self == other } else { self.name == other.name }
     }
 }
 
 /// A host or a value in etcd may have chosen the name.
-impl fmt::Display for Key {
+impl fmt::Display for EncryptionKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}", self.name.escape_debug())
     }
@@ -76,62 +76,62 @@ impl fmt::Display for Key {
 
 /// Resources, such as `secrets` or `*.apps`, and their keys. The first key encrypts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct LayoutEntry {
     pub resources: Vec<String>,
-    pub keys: Vec<Key>,
+    pub keys: Vec<EncryptionKey>,
 }
 
 /// The keys of each resource. The default is that of an API server without encryption.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Layout(pub(crate) Vec<Entry>);
+pub struct KeyLayout(pub(crate) Vec<LayoutEntry>);
 
-stored_as_json!(Layout);
+stored_as_json!(KeyLayout);
 
-impl Layout {
+impl KeyLayout {
     /// Describes a parsed `EncryptionConfiguration`.
-    pub fn of(config: &Json) -> Layout {
+    pub fn of(config: &Json) -> KeyLayout {
         let mut entries = Vec::new();
         for entry in items(&config["resources"]) {
             let resources = items(&entry["resources"]).filter_map(Json::as_str);
-            entries.push(Entry {
+            entries.push(LayoutEntry {
                 resources: resources.map(str::to_owned).collect(),
-                keys: single_providers(entry).iter().filter_map(Key::of).collect(),
+                keys: single_providers(entry).iter().filter_map(EncryptionKey::of).collect(),
             });
         }
-        Layout(entries)
+        KeyLayout(entries)
     }
 
     /// Returns the keys that read a resource. Its own entries take precedence over a wildcard.
     /// (k8s.io/apiserver: `encryptionconfig.transformerFromOverrides`)
-    pub(crate) fn readers(&self, resource: &str) -> Vec<Key> {
+    pub(crate) fn readers(&self, resource: &str) -> Vec<EncryptionKey> {
         for pattern in patterns_of(resource) {
             let entries = self.0.iter().filter(|entry| entry.resources.contains(&pattern));
-            let keys: Vec<Key> = entries.flat_map(|entry| entry.keys.clone()).collect();
+            let keys: Vec<EncryptionKey> = entries.flat_map(|entry| entry.keys.clone()).collect();
             if !keys.is_empty() {
                 return keys;
             }
         }
-        vec![Key::identity()]
+        vec![EncryptionKey::identity()]
     }
 
     /// Returns the key that encrypts a resource.
-    pub fn writer(&self, resource: &str) -> Key {
-        self.readers(resource).into_iter().next().unwrap_or_else(Key::identity)
+    pub fn writer(&self, resource: &str) -> EncryptionKey {
+        self.readers(resource).into_iter().next().unwrap_or_else(EncryptionKey::identity)
     }
 
     /// Returns true if a value of the resource is readable that `key` has encrypted.
-    pub fn reads(&self, resource: &str, key: &Key) -> bool {
+    pub fn reads(&self, resource: &str, key: &EncryptionKey) -> bool {
         self.readers(resource).iter().any(|reader| reader.is_same(key))
     }
 
     /// Returns true if this reads whatever an API server with the `other` layout writes.
-    pub(crate) fn reads_writes_of(&self, other: &Layout) -> bool {
+    pub(crate) fn reads_writes_of(&self, other: &KeyLayout) -> bool {
         let mut resources = self.resources().chain(other.resources());
         resources.all(|resource| self.reads(resource, &other.writer(resource)))
     }
 
     /// Adds a key that only decrypts.
-    pub(crate) fn add_reader(&mut self, resource: &str, key: &Key) {
+    pub(crate) fn add_reader(&mut self, resource: &str, key: &EncryptionKey) {
         if self.reads(resource, key) {
             return;
         }
@@ -142,16 +142,16 @@ impl Layout {
                 return entry.keys.push(key.clone());
             }
         }
-        let keys = vec![Key::identity(), key.clone()];
-        self.0.push(Entry { resources: vec![resource.to_owned()], keys });
+        let keys = vec![EncryptionKey::identity(), key.clone()];
+        self.0.push(LayoutEntry { resources: vec![resource.to_owned()], keys });
     }
 
     /// Returns this layout with those keys of another one that are selected. They only decrypt.
     pub(crate) fn with_readers(
         mut self,
-        other: &Layout,
-        is_selected: impl Fn(&Key) -> bool,
-    ) -> Layout {
+        other: &KeyLayout,
+        is_selected: impl Fn(&EncryptionKey) -> bool,
+    ) -> KeyLayout {
         for (resource, key) in other.pairs().filter(|(_, key)| is_selected(key)) {
             self.add_reader(resource, key);
         }
@@ -162,18 +162,18 @@ impl Layout {
         self.0.iter().flat_map(|entry| &entry.resources)
     }
 
-    pub(crate) fn keys(&self) -> impl Iterator<Item = &Key> {
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &EncryptionKey> {
         self.0.iter().flat_map(|entry| &entry.keys)
     }
 
     /// Returns each resource with each of its keys.
-    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&String, &Key)> {
-        self.0.iter().flat_map(|Entry { resources, keys }| {
+    pub(crate) fn pairs(&self) -> impl Iterator<Item = (&String, &EncryptionKey)> {
+        self.0.iter().flat_map(|LayoutEntry { resources, keys }| {
             resources.iter().flat_map(move |resource| keys.iter().map(move |key| (resource, key)))
         })
     }
 
-    pub(crate) fn has(&self, key: &Key) -> bool {
+    pub(crate) fn has(&self, key: &EncryptionKey) -> bool {
         self.keys().any(|own| own == key)
     }
 
@@ -189,8 +189,8 @@ impl Layout {
     /// Returns the `encryption_keys` that stand for exactly this layout, if there are any. They
     /// cover only Secrets, and always let `identity` read.
     pub(crate) fn as_names(&self) -> Option<Vec<String>> {
-        let [Entry { resources, keys }] = &self.0[..] else { return None };
-        if *resources != [SECRETS] || !keys.iter().any(Key::is_identity) {
+        let [LayoutEntry { resources, keys }] = &self.0[..] else { return None };
+        if *resources != [SECRETS] || !keys.iter().any(EncryptionKey::is_identity) {
             return None;
         }
         let mut names: Vec<String> = keys.iter().map(|key| key.short_name().to_owned()).collect();
@@ -201,7 +201,7 @@ impl Layout {
     }
 
     /// Puts a `generated` key in the place that its name has held.
-    pub(crate) fn complete(&mut self, generated: &Key) {
+    pub(crate) fn complete(&mut self, generated: &EncryptionKey) {
         for key in self.0.iter_mut().flat_map(|entry| &mut entry.keys) {
             if key.is_unknown() && key.name == generated.name {
                 *key = generated.clone();
@@ -239,8 +239,10 @@ mod tests {
     #[test]
     fn names_stand_only_for_secrets_that_may_also_be_plaintext() {
         let key = |name: &str| match name {
-            IDENTITY => Key::identity(),
-            _ => Key { name: format!("aescbc:{name}"), fingerprint: Some(name.to_owned()) },
+            IDENTITY => EncryptionKey::identity(),
+            _ => {
+                EncryptionKey { name: format!("aescbc:{name}"), fingerprint: Some(name.to_owned()) }
+            }
         };
         for (resource, keys, expected) in [
             (SECRETS, "new old identity", Some("new old")),
@@ -249,7 +251,8 @@ mod tests {
             ("configmaps", "old identity", None),
         ] {
             let keys = keys.split(' ').map(key).collect();
-            let layout = Layout(vec![Entry { resources: vec![resource.to_owned()], keys }]);
+            let layout =
+                KeyLayout(vec![LayoutEntry { resources: vec![resource.to_owned()], keys }]);
             let names = layout.as_names().map(|names| names.join(" "));
             assert_eq!(names.as_deref(), expected, "{layout:?}");
         }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::cipher;
-use super::layout::{Key, single_providers};
+use super::layout::{EncryptionKey, single_providers};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::kube_formats::encryption::{Encryption, items};
@@ -14,38 +14,38 @@ use crate::kubeadm::spec::declared_file::DeclaredFile;
 
 /// The declared keys.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Source {
+pub(crate) enum KeySource {
     /// `encryption_keys`.
     Names(Vec<String>),
     /// The user's own configuration, from `files`.
     File(DeclaredFile),
 }
 
-impl Source {
+impl KeySource {
     /// Returns the attribute that has the keys.
     pub fn attr(&self) -> &'static str {
         match self {
-            Source::Names(_) => Names::<DeclaredAttrs>::encryption_keys,
-            Source::File(_) => Names::<DeclaredAttrs>::control_plane_files,
+            KeySource::Names(_) => Names::<DeclaredAttrs>::encryption_keys,
+            KeySource::File(_) => Names::<DeclaredAttrs>::control_plane_files,
         }
     }
 
     /// Returns the user's own configuration, if its content is known.
     pub fn config(&self) -> Option<Json> {
-        let Source::File(file) = self else { return None };
+        let KeySource::File(file) = self else { return None };
         Some(Encryption::parse(String::new(), file.text()?).config)
     }
 
     /// Checks what is known of the keys. No message quotes the file.
     pub fn check(&self) -> Result<(), Refusal> {
         let problem = match self {
-            Source::Names(names) => problem_of_names(names),
-            Source::File(DeclaredFile::Plain(_)) => Some(
+            KeySource::Names(names) => problem_of_names(names),
+            KeySource::File(DeclaredFile::Plain(_)) => Some(
                 "The keys of the encryption configuration would be stored in plaintext. Pass it in \
                  a sensitive variable, or wrap it in sensitive()."
                     .to_owned(),
             ),
-            Source::File(_) => self.config().and_then(|config| problem_of_config(&config)),
+            KeySource::File(_) => self.config().and_then(|config| problem_of_config(&config)),
         };
         problem.map_or(Ok(()), |detail| Err(attrs::invalid(self.attr(), detail)))
     }
@@ -88,7 +88,8 @@ fn is_valid_entry(entry: &Json) -> bool {
     }
     items(&entry["providers"]).all(|provider| {
         let singles = single_providers(&serde_json::json!({ "providers": [provider] }));
-        let is_valid = |single: &Json| Key::of(single).is_some() && cipher::is_valid(single);
+        let is_valid =
+            |single: &Json| EncryptionKey::of(single).is_some() && cipher::is_valid(single);
         !singles.is_empty() && singles.iter().all(is_valid)
     })
 }
