@@ -25,6 +25,7 @@ use crate::kubeadm::resource::external_etcd::UsedEtcd;
 use crate::kubeadm::resource::join;
 use crate::kubeadm::spec::certificates::{self, NodeCertificate};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
 use crate::kubeadm::spec::version;
 use crate::pki::RenewalWindow;
@@ -143,7 +144,7 @@ impl Kubernetes {
         let control_planes = control_planes.map(|(name, node)| (name, node.host, true));
         let worker = join::worker(object).map(|(name, host)| (name, host, false));
         for (name, host, is_control_plane) in control_planes.chain(worker) {
-            if host.is_dir() || self.nodes.iter().any(|known| known.name == name) {
+            if !runs_kubernetes(&host) || self.nodes.iter().any(|known| known.name == name) {
                 continue;
             }
             let report = Err("It was not queried.".to_owned());

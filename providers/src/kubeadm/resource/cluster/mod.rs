@@ -47,7 +47,7 @@ use crate::kubeadm::observe::capture::{
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::{CA, Capture, ControlPlaneKeys, encryption_destination};
-use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths;
 use crate::kubeadm::spec::registration::Registration;
 use crate::kubeadm::turn::restart;
@@ -411,7 +411,7 @@ pub(crate) fn declared_settings(
 pub(crate) fn real_nodes(object: &Value) -> BTreeMap<String, ControlPlane> {
     let nodes =
         ControlPlaneAttrs::of(object).queried().or_else(|| ControlPlaneAttrs::of(object).nodes());
-    nodes.into_iter().flatten().filter(|(_, node)| !node.host.is_dir()).collect()
+    nodes.into_iter().flatten().filter(|(_, node)| runs_kubernetes(&node.host)).collect()
 }
 
 /// Returns the nodes that an object lists, without directory hosts.

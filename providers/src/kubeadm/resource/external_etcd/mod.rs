@@ -40,6 +40,7 @@ use crate::kube_formats::kubeadm_config::ExternalEtcd;
 use crate::kube_formats::pod::{flag_in, loopback_client_url};
 use crate::kubeadm::api::client;
 use crate::kubeadm::commands::node;
+use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths;
 use crate::kubeadm::turn::restart;
 use crate::rules::no_path;
@@ -553,7 +554,7 @@ impl ControlPlane {
 impl UsedEtcd {
     /// Returns the control plane nodes, excluding directory hosts.
     pub(crate) fn real_nodes(&self) -> impl Iterator<Item = (&String, &ControlPlane)> {
-        self.control_planes.iter().filter(|(_, node)| !node.host.is_dir())
+        self.control_planes.iter().filter(|(_, node)| runs_kubernetes(&node.host))
     }
 
     /// Returns the `--etcd-servers` values in `seen`, with renamed nodes under their new names.

@@ -34,7 +34,7 @@ use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
-use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
 use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
 use crate::kubeadm::turn::restart;
@@ -108,7 +108,8 @@ impl Resource for KubeadmJoin {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
-        if has_kubeconfig || files::is_on_directory_host(attrs) {
+        let is_only_files = JoinAttrs::of(attrs).host().is_some_and(|host| !runs_kubernetes(&host));
+        if has_kubeconfig || is_only_files {
             let flags = JoinAttrs::found_flags(replies.get(1).and_then(registered::flags_in));
             let is_unregistered = match (node_host(attrs), replies) {
                 (Some(node), [_kubeconfig, _flags, rest @ ..]) => {
@@ -155,8 +156,7 @@ impl Resource for KubeadmJoin {
             }
             return Ok(planned);
         }
-        // Nothing runs on a directory host.
-        if node.host.is_dir() {
+        if !runs_kubernetes(&node.host) {
             return Ok(planned);
         }
         // The bootstrap token is created through a running API server.
@@ -190,8 +190,7 @@ impl Resource for KubeadmJoin {
     /// certificates and data of an etcd member on the same host.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Ok(node) = JoinAttrs::read(request.prior) else { return Vec::new() };
-        // Nothing runs on a directory host.
-        if node.host.is_dir() {
+        if !runs_kubernetes(&node.host) {
             return Vec::new();
         }
         let mut steps = Vec::new();
@@ -331,7 +330,7 @@ pub(crate) fn control_plane_name(object: &Value) -> Option<String> {
 /// Returns the node of a `kubeadm_join` object, unless it is on a directory host.
 pub(crate) fn node_host(object: &Value) -> Option<NodeHost> {
     let node = JoinAttrs::of(object);
-    let host = node.host().filter(|host| !host.is_dir())?.into_host();
+    let host = node.host().filter(runs_kubernetes)?.into_host();
     Some(NodeHost {
         name: node.node_name()?,
         host,

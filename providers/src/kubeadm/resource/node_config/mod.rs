@@ -38,6 +38,7 @@ use crate::kubeadm::observe::drift::{self, NodeDrift};
 use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
+use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::{attrs, import_id, rules};
 
 pub(crate) use self::waits::unless_crashing;
@@ -151,7 +152,7 @@ impl Resource for KubeadmNode {
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = NodeAttrs::of(attrs).host() else { return Vec::new() };
-        if host.is_dir() {
+        if !runs_kubernetes(&host) {
             return Vec::new();
         }
         let request = refresh_request(attrs);

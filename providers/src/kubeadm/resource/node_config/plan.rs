@@ -21,6 +21,7 @@ use crate::kubeadm::observe::other_pods;
 use crate::kubeadm::observe::reading::KUBELET;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
@@ -65,8 +66,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     ];
     let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
     planned.replace = files::moved(request.prior, request.proposed);
-    // Nothing runs on a directory host.
-    if planned.replace.is_some() || case.node.host.is_dir() {
+    if planned.replace.is_some() || !runs_kubernetes(&case.node.host) {
         return Ok(planned);
     }
     // A restore shows no plan before its last apply, so a flag would be dropped unseen. Nor should
