@@ -23,7 +23,7 @@ use super::event::{participle, sentence};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
 use crate::review::{Detail, grouped, host_of, is_folded, is_member};
-use crate::wording::text::{clean, seconds};
+use crate::wording::text::{clean, seconds, some_of};
 use screen::{Live, Screen};
 
 pub(super) use screen::row;
@@ -45,6 +45,10 @@ struct Inner {
     running: BTreeMap<InstanceAddr, Running>,
     planned: BTreeMap<InstanceAddr, Planned>,
     announced: BTreeSet<Host>,
+    /// The hosts that have not answered their last queries.
+    unanswered: BTreeSet<Host>,
+    /// When the first host was asked, and when the wait was last reported.
+    reading: Option<(Instant, Instant)>,
     /// The long steps outside any object, each with its row and the time of its last line.
     hosts: BTreeMap<Host, (Meter, String, Instant)>,
 }
@@ -90,6 +94,8 @@ impl Progress {
             running: BTreeMap::new(),
             planned: BTreeMap::new(),
             announced: BTreeSet::new(),
+            unanswered: BTreeSet::new(),
+            reading: None,
             hosts: BTreeMap::new(),
         }))
     }
@@ -124,6 +130,8 @@ impl Progress {
         let mut inner = self.lock();
         inner.running.clear();
         inner.hosts.clear();
+        inner.unanswered.clear();
+        inner.reading = None;
         if let Screen::Live(live) = &mut inner.screen {
             live.clear();
         }
@@ -157,6 +165,8 @@ impl Inner {
         let text = sentence(&event);
         match event {
             Event::Reading { host, .. } => {
+                self.reading.get_or_insert((now, now));
+                self.unanswered.insert(host.clone());
                 if self.screen.is_live() && self.announced.is_empty() {
                     self.screen.line("Reading the hosts...");
                 }
@@ -164,7 +174,7 @@ impl Inner {
                     self.screen.line(&text);
                 }
             }
-            Event::Read { .. } => {}
+            Event::Read { host, .. } => drop(self.unanswered.remove(&host)),
             Event::Imported { addr, .. } if self.screen.is_live() && self.is_internal(&addr) => {}
             Event::Imported { .. } | Event::RollingBack { .. } => self.line(&text),
             Event::Started { addr, action } => {
@@ -298,7 +308,22 @@ impl Inner {
         }
     }
 
+    /// Names the hosts that a plan is waiting for. An apply has the progress of its changes instead.
+    fn report_reading(&mut self, now: Instant) {
+        let Some((since, reported)) = self.reading else { return };
+        let is_due = now.saturating_duration_since(reported) >= REPORT_INTERVAL;
+        if !is_due || self.to_do > 0 || self.unanswered.is_empty() {
+            return;
+        }
+        self.reading = Some((since, now));
+        let elapsed = seconds(now.saturating_duration_since(since));
+        let names = some_of(&self.unanswered);
+        let text = format!("Still reading... [{elapsed} elapsed]: no reply from {names}");
+        self.screen.line(&clean(&text));
+    }
+
     fn tick(&mut self, now: Instant) {
+        self.report_reading(now);
         if self.screen.is_live() {
             return self.show(now);
         }

@@ -101,6 +101,27 @@ host_file.c: Replacement complete after 1s
 }
 
 #[test]
+fn slow_reading_names_the_hosts_that_have_not_replied() {
+    let out = Shared::default();
+    let progress = Progress::new(out.clone(), PLAIN);
+    let host = |name: &str| Host { name: name.into(), connection: "{}".into() };
+    let start = Instant::now();
+    for name in ["cp0", "cp1"] {
+        progress.lock().take(Event::Reading { host: host(name), queries: 1 }, start);
+    }
+    let at = |secs| progress.tick(start + Duration::from_secs(secs));
+    at(9);
+    progress.emit(Event::Read { host: host("cp0"), took: Duration::ZERO });
+    at(10);
+    at(11);
+    progress.emit(Event::Read { host: host("cp1"), took: Duration::ZERO });
+    at(20);
+    let expected =
+        "cp0: Reading...\ncp1: Reading...\nStill reading... [10s elapsed]: no reply from cp1\n";
+    assert_eq!(out.text(), expected);
+}
+
+#[test]
 fn slow_operations_are_reported_every_ten_seconds() {
     let out = Shared::default();
     let progress = Progress::new(out.clone(), PLAIN);
