@@ -61,7 +61,7 @@ async fn read_usage(caller: &Caller, resources: &BTreeSet<String>) -> Result<Rep
     Ok(Reply::Message(json!(usage).to_string().as_bytes().into()))
 }
 
-/// Decodes the reply of [`answer`].
+/// Decodes the reply of a [`UsageRequest`].
 pub(crate) fn decode(reply: &Reply) -> StoredKeyUsage {
     let Reply::Message(bytes) = reply else { return Err("the query failed".to_owned()) };
     serde_json::from_slice(bytes).map_err(|error| error.to_string())?

@@ -1,4 +1,4 @@
-//! Gives the changes of a plan their [turns](self::turns): restarts and new packages of a
+//! Gives the changes of a plan their [`turns`]: restarts and new packages of a
 //! container runtime or a kubelet, upgrades, and removals of nodes.
 
 pub(crate) mod existing_nodes;

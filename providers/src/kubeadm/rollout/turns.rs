@@ -1,5 +1,5 @@
 //! The turn of a node in a rolling change. A reboot, a restart, an upgrade, a removal, and a change
-//! of the runtime or the kubelet all take their [`Guards`] from [`KubernetesRollout::turn`], and
+//! of the runtime or the kubelet all take their `Guards` from [`KubernetesRollout::turn`], and
 //! their place from [`Precedence`].
 //!
 //! A member on the same machine adds its own gate and health check.

@@ -1,6 +1,6 @@
 //! What kubeadm registers a node with: its address, its taints and the flags of its kubelet.
 //!
-//! kubeadm reads these once, and keeps no record of them. [`change`] plans a later edit.
+//! kubeadm reads these once, and keeps no record of them. Its `kubeadm_join` plans a later edit.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -133,7 +133,7 @@ fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
     )
 }
 
-/// Returns true if a step is one of this module's waits, or a [`gate`].
+/// Returns true if a step is one of this module's waits, or a node's health gate.
 pub fn is_wait(step: &Step) -> bool {
     if startup::query_of_gate(step).is_some() || in_effect::is_wait(step) {
         return true;

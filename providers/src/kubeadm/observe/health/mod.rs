@@ -1,5 +1,5 @@
 //! Whether Kubernetes works on a node, and which [`NodeState`] it is in. This one observation
-//! serves `status`, plans, the check of a saved plan, and the [`gate`] between the nodes of a
+//! serves `status`, plans, the check of a saved plan, and the `gate` between the nodes of a
 //! rollout.
 //!
 //! It needs only the node's host: the node's name, its role, the endpoint and the credentials all

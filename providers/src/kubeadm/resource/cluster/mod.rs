@@ -8,7 +8,7 @@
 //!
 //! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
 //! rebuild gets earlier encryption keys: a node that joins must equal the others. See
-//! [`missing_nodes`] for what happens while a node is unreachable, and [`encryption`] for the keys
+//! `missing_nodes` for what happens while a node is unreachable, and `encryption` for the keys
 //! that the configuration declares.
 
 mod acceptance;

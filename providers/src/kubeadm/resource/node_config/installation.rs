@@ -1,5 +1,5 @@
 //! Gives a node Quorate's binaries of the version that it already runs. That moves it from
-//! packages, installs another build, or repairs a file. Another version is an [`upgrade`].
+//! packages, installs another build, or repairs a file. Another version is an upgrade.
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;

@@ -86,7 +86,7 @@ pub(crate) fn read_again(node: &NodeAttrs) -> Step {
 }
 
 /// Waits for a process that is newer than the component's manifest, because the old one serves for
-/// a while. `listener` is from [`listener`].
+/// a while. `listener` is from `probes::listener`.
 pub(crate) fn until_started(
     node: &NodeAttrs,
     component: Component,
