@@ -121,6 +121,11 @@ impl Answer {
         body(self, "ask").is_some_and(|(_, is_complete)| is_complete)
     }
 
+    /// Returns true if a read-only script has started and ended early, on a connection that works.
+    pub(crate) fn was_cut_short(&self) -> bool {
+        self.broken.is_none() && body(self, "ask").is_some_and(|(_, is_complete)| !is_complete)
+    }
+
     /// Returns what the host printed on both streams before, or instead of, running the script.
     pub(super) fn startup_output(&self) -> String {
         let output = String::from_utf8_lossy(&self.output);
@@ -178,4 +183,23 @@ fn decode(text: &str) -> Option<Vec<u8>> {
 pub fn last_lines(output: &str) -> String {
     let lines: Vec<_> = output.lines().filter(|line| !line.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(8)..].join("\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_script_that_was_killed_is_worth_repeating() {
+        for (output, broken, is_cut_short) in [
+            ("\n@quorate ask\nv 0 =\n", None, true),
+            ("\n@quorate ask\nv 0 =\n@end\n", None, false),
+            ("\n@quorate ask\n", Some("the script timed out"), false),
+            ("sudo: a password is required\n", None, false),
+        ] {
+            let output = Zeroizing::new(output.as_bytes().to_vec());
+            let answer = Answer { output, broken: broken.map(str::to_owned), ..Answer::default() };
+            assert_eq!(answer.was_cut_short(), is_cut_short);
+        }
+    }
 }

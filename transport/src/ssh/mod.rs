@@ -285,20 +285,35 @@ impl Shell for SshShell {
     }
 
     async fn read(&self, request: Request) -> Result<Answer, WorldError> {
-        let link = self.link(None).await?;
-        if link.readers.are_open() {
-            let (link, reader) = match link.readers.take() {
-                Some(reader) => (link, reader),
-                None => self.start(&self.reader_command).await?,
-            };
-            self.keep_lock().await?;
-            if let Some(answer) = link.readers.run(reader, &request).await {
-                return Ok(answer);
-            }
+        let first = if self.link(None).await?.readers.are_open() {
+            self.read_in_reader(&request).await?
+        } else {
+            Some(self.read_in_session(&request).await?)
+        };
+        match first {
+            Some(answer) if !answer.was_cut_short() => Ok(answer),
+            // A shell that something on the host has killed does not make the host unreachable.
+            _ => self.read_in_session(&request).await,
         }
+    }
+}
+
+impl SshShell {
+    /// Returns `None` if the reader has failed.
+    async fn read_in_reader(&self, request: &Request) -> Result<Option<Answer>, WorldError> {
+        let link = self.link(None).await?;
+        let (link, reader) = match link.readers.take() {
+            Some(reader) => (link, reader),
+            None => self.start(&self.reader_command).await?,
+        };
+        self.keep_lock().await?;
+        Ok(link.readers.run(reader, request).await)
+    }
+
+    async fn read_in_session(&self, request: &Request) -> Result<Answer, WorldError> {
         let (link, child) = self.start(&self.command).await?;
         self.keep_lock().await?;
-        let answer = run_script(&link.master.session, child, &request).await;
+        let answer = run_script(&link.master.session, child, request).await;
         if answer.is_complete() {
             link.readers.open();
         }
