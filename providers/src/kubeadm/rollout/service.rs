@@ -17,7 +17,7 @@ use super::package::FollowingRestart;
 use super::turns::KubernetesRollout;
 use super::{RolloutPlanner, TurnKind, is_on, kind, restarted_program};
 use crate::attrs;
-use crate::host::steps;
+use crate::host::{node_programs, steps};
 use crate::kube_formats::kubelet::MANIFESTS_DIR;
 use crate::kubeadm::commands::backup::Backups;
 use crate::kubeadm::commands::node::command;
@@ -36,8 +36,12 @@ const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 impl<'a> RolloutPlanner<'a> {
     /// Gives a turn to a `systemd_service` that restarts a container runtime or the kubelet.
     pub(super) fn restart_service(&mut self, service: &ObjectChange<'_>) {
-        let Some((job, planned)) = service.apply else { return };
-        let Some(program) = planned.steps.iter().find_map(restarted_program) else { return };
+        let restart = service.apply.and_then(|(job, planned)| {
+            Some((job, planned, planned.steps.iter().find_map(restarted_program)?))
+        });
+        let Some((job, planned, program)) = restart else {
+            return self.end_reverted_change(service);
+        };
         let Some(host) = Host::of_object(&planned.after) else { return };
         let node = self.node_on(&host);
         let before = service.before.filter(|before| is_on(before, &host));
@@ -99,6 +103,28 @@ impl<'a> RolloutPlanner<'a> {
         self.result.disruptions.push((job, disruption));
     }
 
+    /// Deletes the backup of a file that returns to what its service runs with. A run that was
+    /// killed
+    /// before the restart has left it, and a later rollback would take it for the previous file.
+    fn end_reverted_change(&mut self, service: &ObjectChange<'_>) {
+        let Some(before) = service.before else { return };
+        if service.is_unfinished
+            || attrs::text(before, "name").and_then(node_programs::of_unit).is_none()
+        {
+            return;
+        }
+        let Some(host) = Host::of_object(before) else { return };
+        for file in self.files_of(service, &host) {
+            let Some((job, planned)) = file.apply else { continue };
+            if planned.steps.iter().any(changes_file) {
+                let cleanup = discard_backups(&host, &paths_on(file, &host));
+                self.result
+                    .protections
+                    .push((job, Protection { cleanup, ..Protection::default() }));
+            }
+        }
+    }
+
     /// Adds the rollback to a `kubelet_dropin`. Its members order and verify the change.
     pub(super) fn reconfigure_standalone_kubelet(&mut self, kubelet: &ObjectChange<'_>) {
         let Some((job, planned)) = kubelet.apply else { return };
@@ -158,10 +184,12 @@ impl<'a> RolloutPlanner<'a> {
         let mut jobs = Vec::new();
         for (job, steps) in destroy.into_iter().chain(apply) {
             if steps.iter().any(|step| step.host.as_ref() == Some(host)) {
-                let before = paths_on(file, host)
-                    .iter()
-                    .map(|path| Backups::OF_SERVICES.keep(host, path))
-                    .collect();
+                let paths = paths_on(file, host);
+                // The operator may have edited the file since Quorate last managed it.
+                let is_newly_managed = file.before.is_none() && !file.is_unfinished;
+                let mut before =
+                    if is_newly_managed { discard_backups(host, &paths) } else { Vec::new() };
+                before.extend(paths.iter().map(|path| Backups::OF_SERVICES.keep(host, path)));
                 self.result.protections.push((job, Protection { before, ..Protection::default() }));
                 jobs.push(job);
             }

@@ -158,3 +158,16 @@ async fn node_that_stays_after_all_is_uncordoned() {
         assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn runtime_change_that_is_killed_and_reverted_leaves_no_backup() {
+    for round_trip in 0..4 {
+        let cluster = Cluster::running().await;
+        let kill = Kill { round_trip, delay: Duration::ZERO };
+        cluster.kill(kill, cluster.apply(&with_runtime("new"))).await.unwrap();
+        println!("{kill:?}");
+        cluster.apply(&with_runtime("old")).await.unwrap();
+        cluster.assert_runtimes_have("old");
+        cluster.assert_undisturbed();
+    }
+}
