@@ -308,7 +308,7 @@ impl Inner {
         }
     }
 
-    /// Names the hosts that a plan is waiting for. An apply has the progress of its changes instead.
+    /// Names the hosts that a plan is waiting for. An apply reports on its changes instead.
     fn report_reading(&mut self, now: Instant) {
         let Some((since, reported)) = self.reading else { return };
         let is_due = now.saturating_duration_since(reported) >= REPORT_INTERVAL;
