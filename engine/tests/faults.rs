@@ -305,6 +305,7 @@ fn faults(at: usize) -> Vec<Fault> {
         faults.push(fault(DiskFault::FromThenOn(code), Survives::All));
     }
     faults.push(fault(DiskFault::FromThenOn(EIO), Survives::Durable));
+    faults.push(fault(DiskFault::Once(EIO), Survives::Durable));
     faults.push(fault(DiskFault::Once(EIO), Survives::Part(at as u64)));
     faults.push(fault(DiskFault::Short, Survives::All));
     faults.push(fault(DiskFault::Short, Survives::Durable));

@@ -201,6 +201,11 @@ impl Journal {
         Ok(Journal { file, synced_len: text.len() as u64, lines: 1, failed: false })
     }
 
+    /// Returns true if an entry could not be written.
+    pub fn has_failed(&self) -> bool {
+        self.failed
+    }
+
     /// Appends entries and syncs them once.
     pub fn append(&mut self, entries: &[Entry]) -> io::Result<()> {
         if self.failed {

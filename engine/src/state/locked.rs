@@ -397,8 +397,15 @@ impl LockedState {
 
     fn checkpoint(&mut self) -> Result<(), StoreError> {
         self.write(State { runs: Runs::default(), ..self.next_state() })?;
-        self.journal = None;
-        self.files().remove_if_exists(self.backend.journal().path())
+        let has_failed = self.journal.take().is_some_and(|journal| journal.has_failed());
+        let journal = self.backend.journal();
+        self.files().remove_if_exists(journal.path())?;
+        // The state now has entries that this journal lacks. If a power cut brought the journal
+        // back, the next run would refuse both as a mismatch.
+        if has_failed {
+            self.files().sync_dir(journal.path())?;
+        }
+        Ok(())
     }
 
     /// Returns a copy of the state with the next serial.
