@@ -1,6 +1,7 @@
 //! Compiles queries into a shell script, and parses its output into replies.
 //!
-//! A plan must not change a host. So paths are judged by mount options, owners and modes, and not
+//! A plan writes only below `/run`: the cache of `digests.sh`, and the dry runs of kubeadm.
+//! It must change nothing else. So paths are judged by mount options, owners and modes, and not
 //! by a test write. A port counts as open if the kernel resets the connection, so no listener is
 //! needed.
 
