@@ -26,7 +26,7 @@ const FATAL_TO_LEADER: &str = "--node-cidr-mask-size=8";
 const NO_NETWORK: &str = "container runtime network not ready: NetworkReady=false \
     reason:NetworkPluginNotReady message:Network plugin returns error: cni plugin not initialized";
 /// The size at which the transport cuts off a response.
-const BODY_LIMIT: usize = 1 << 20;
+const BODY_LIMIT: usize = 32 << 20;
 
 /// The faults of the simulated Kubernetes cluster.
 #[derive(Clone, Default)]

@@ -23,8 +23,10 @@ use super::machine::Stream;
 
 /// The maximum size of a response body.
 const BODY_LIMIT: usize = 1 << 20;
-/// The same for Prometheus metrics, which have no pages. An idle API server's exceed a megabyte.
-const METRICS_LIMIT: usize = 32 << 20;
+/// The same for Prometheus metrics, which have no pages, and for the Kubernetes API. An idle API
+/// server's metrics exceed a megabyte. An object takes up to 1.5 MiB in etcd, and six times as much
+/// in JSON if its owner fills it with characters that are escaped, such as `<`.
+const LARGE_BODY_LIMIT: usize = 32 << 20;
 
 /// The address of a service.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,6 +54,11 @@ impl Endpoint {
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
         Some(Endpoint { tls, host, port, path })
+    }
+
+    fn body_limit(&self) -> usize {
+        let is_large = ["/metrics", "/api/", "/apis/"].iter().any(|start| self.path.starts_with(start));
+        if is_large { LARGE_BODY_LIMIT } else { BODY_LIMIT }
     }
 
     pub(super) fn authority(&self) -> String {
@@ -139,7 +146,7 @@ impl Connection {
         let response = response.map_err(|error| from_hyper_error(&error))?;
         let status = response.status().as_u16();
         let mut body = Vec::new();
-        let limit = if self.endpoint.path == "/metrics" { METRICS_LIMIT } else { BODY_LIMIT };
+        let limit = self.endpoint.body_limit();
         let mut rest = Limited::new(response.into_body(), limit);
         // A body that the limit or the server truncates is returned as far as it was received.
         while let Some(Ok(frame)) = rest.frame().await {

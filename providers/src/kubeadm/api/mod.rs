@@ -6,3 +6,4 @@ pub(crate) mod kubeconfig;
 pub(crate) mod paging;
 pub(crate) mod request;
 pub(crate) mod response;
+mod shallow_json;

@@ -5,10 +5,12 @@ use serde_json::Value as Json;
 
 use super::response::{elements, object_in, why_unusable};
 
-/// The number of objects in a page. A response is cut off at 1 MiB, and an object has about 10 kB.
+/// The number of objects in a page. One that exceeds the limit of a response is requested again
+/// with fewer objects. The largest object that the API accepts fits by itself.
 const PAGE_SIZE: usize = 64;
-/// Enough for Kubernetes' limit of 5,000 nodes. It ends a list that a host makes endless.
-const MAX_PAGES: usize = 1000;
+/// Enough for Kubernetes' limit of 150,000 pods, even if one tenant puts them all on one node. It
+/// ends a list that a host makes endless.
+const MAX_PAGES: usize = 10_000;
 
 /// Requests each page of `collection` with `get`, and returns what `keep` takes from each object.
 /// `field` is the name and the value of a field selector.
@@ -38,6 +40,8 @@ pub(crate) async fn list<T, F: Future<Output = Result<Reply, WorldError>>>(
             continue;
         };
         objects.extend(elements(&page["items"]).take(page_size).map(keep));
+        // One large object must not make all later pages small.
+        page_size = PAGE_SIZE.min(2 * page_size);
         match page["metadata"]["continue"].as_str() {
             None | Some("") => return Ok(objects),
             Some(next) => token = next.to_owned(),

@@ -3,11 +3,13 @@
 use quorate_engine::world::Reply;
 use serde_json::Value as Json;
 
+use super::shallow_json;
+
 /// Returns the body of a successful response, or else the API server's error message.
 pub(crate) fn response_body(reply: &Reply) -> Result<Json, String> {
     match reply {
         Reply::Http { status, body } => {
-            let json: Json = serde_json::from_slice(body).unwrap_or_default();
+            let json = shallow_json::parse(body).unwrap_or_default();
             let message = || {
                 json["message"].as_str().map_or_else(|| format!("status {status}"), str::to_owned)
             };

@@ -11,8 +11,10 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use std::collections::BTreeSet;
+use quorate_engine::world::join_all;
 use super::cordon::{self, Ready, Scheduling};
-use super::pods::{EvictedPod, Pods};
+use super::pods::{self, EvictedPod, Pods};
 use crate::kube_formats::node_marks::NodeMarks;
 use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, ApiRoute, Client};
@@ -22,7 +24,8 @@ use crate::kubeadm::api::response::{object_in, response_body, why_unusable};
 
 const NODES: &str = "/api/v1/nodes";
 const PODS: &str = "/api/v1/pods";
-const BUDGETS: &str = "/apis/policy/v1/poddisruptionbudgets";
+/// The time that a drain spends on reading disruption budgets, in each of its polls.
+const BUDGETS_LIMIT: Duration = Duration::from_secs(10);
 /// The kubelet and the controllers update a Node too, which makes an update conflict.
 const MAX_ATTEMPTS: usize = 6;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -137,8 +140,11 @@ impl NodeEdit {
         let to_evict = self.edit(&mut edited, &pods);
         // Its `resourceVersion` makes the update fail if an operator has cordoned it since.
         if edited != node {
-            let path = format!("{NODES}/{name}");
-            let reply = client.send(&path, (Method::PUT, edited.to_string())).await;
+            // Without them, the API server keeps its own, which may not have been read completely.
+            if let Some(Json::Object(metadata)) = edited.get_mut("metadata") {
+                metadata.remove("managedFields");
+            }
+            let path = format!("{NODES}/{name}"); let reply = client.send(&path, (Method::PUT, edited.to_string())).await;
             response_body(&reply.map_err(|error| error.detail)?)?;
         }
         let mut result = Ok(());
@@ -191,16 +197,31 @@ async fn read_node(caller: &Caller, name: &str) -> Result<Option<Json>, String> 
 }
 
 async fn list_pods(caller: &Caller, node: &str) -> Result<Vec<Json>, String> {
-    paging::list(|path| get(caller, path), PODS, Some(("spec.nodeName", node)), Json::clone).await
+    paging::list(|path| get(caller, path), PODS, Some(("spec.nodeName", node)), pods::essentials).await
 }
 
 async fn read_pods(caller: &Caller, name: &str) -> Result<Pods, String> {
-    let (node, pods, budgets) = tokio::try_join!(
-        read_node(caller, name),
-        list_pods(caller, name),
-        paging::list(|path| get(caller, path), BUDGETS, None, Json::clone),
-    )?;
-    // The pods of a deleted node are garbage, which the controller manager collects.
+    let (node, pods) = tokio::try_join!(read_node(caller, name), list_pods(caller, name))?;
+// The pods of a deleted node are garbage, which the controller manager collects.
     let pods = if node.is_some() { pods } else { Vec::new() };
-    Ok(Pods::of(&node.unwrap_or_default(), &pods, &budgets))
+    let node = node.unwrap_or_default();
+    let budgets = read_budgets(caller, &Pods::of(&node, &pods, &[])).await;
+    Ok(Pods::of(&node, &pods, &budgets))
+}
+
+/// Returns the disruption budgets that may cover the pods, as far as they can be read in time.
+///
+/// They only explain a wait: the API server decides about each eviction. So a tenant whose budgets
+/// cannot be read loses that explanation, and stops no drain.
+async fn read_budgets(caller: &Caller, pods: &Pods) -> Vec<Json> {
+    let namespaces: BTreeSet<&str> = pods.to_evict.iter().map(|pod| &*pod.namespace).collect();
+    let mut lists = Vec::new();
+    for namespace in namespaces {
+        lists.push(async move {
+            let path = format!("/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets");
+            let list = paging::list(|path| get(caller, path), &path, None, pods::essentials);
+            tokio::time::timeout(BUDGETS_LIMIT, list).await.ok()?.ok()
+        });
+    }
+    join_all(lists).await.into_iter().flatten().flatten().collect()
 }

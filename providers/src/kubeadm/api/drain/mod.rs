@@ -69,11 +69,12 @@ fn status_of(pods: &Pods) -> WaitStatus {
         let status = WaitStatus::Failing(blockers.join("; "));
         return WaitStatus::Advised(Box::new(status), BUDGET_HELP.into());
     }
-    let names = pods::names(&pods.to_evict);
+    let names = pods.remaining();
     let status = WaitStatus::Pending(format!("these pods have not terminated: {names}"));
     let help = help!(
-        "Check their finalizers and grace periods with `kubectl describe pod`. \
-         QUORATE_TIMEOUT_SCALE extends the deadline."
+        "Quorate never forces the deletion of a pod. Ask its owner to remove the finalizer or to \
+         let it end, and check it with `kubectl describe pod`. QUORATE_TIMEOUT_SCALE extends the \
+         deadline."
     );
     WaitStatus::Advised(Box::new(status), help)
 }

@@ -3,13 +3,19 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
+use crate::kube_formats::node_marks::set;
 use super::cordon::{self, Ready, Scheduling};
 use crate::kubeadm::api::response::elements;
 
 /// The programs whose image can serve for a test pod. See `transport/src/script/pod.sh`.
 const TEST_PROGRAMS: [&str; 2] = ["kube-proxy", "kube-scheduler"];
+
+/// The most pods that a message names.
+const MAX_NAMED: usize = 10;
+/// The default of `terminationGracePeriodSeconds`.
+const USUAL_GRACE_SECONDS: u64 = 30;
 
 /// What Quorate keeps of the pods of a node. Their specs may contain secrets.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -28,6 +34,8 @@ pub struct EvictedPod {
     /// Its UID. A StatefulSet gives its name to its replacement.
     pub uid: String,
     pub(super) is_terminating: bool,
+    /// What can keep it from going away once it is evicted, such as `the finalizer a/b`.
+    delayed_by: Vec<String>,
     has_controller: bool,
     has_empty_dir: bool,
     /// The keys of its tolerations. An empty one matches every taint.
@@ -69,6 +77,15 @@ impl Pods {
         by_budget.into_iter().map(describe).collect()
     }
 
+    /// Names the pods that have not terminated, each with what delays it.
+    pub fn remaining(&self) -> String {
+        let describe = |pod: &EvictedPod| match &pod.delayed_by[..] {
+            [] => pod.full_name(),
+            delays => format!("{} (it has {})", pod.full_name(), delays.join(" and ")),
+        };
+        first_few(self.to_evict.iter().map(describe).collect())
+    }
+
     /// Describes what is permanently deleted with the pods of the node `name`.
     pub fn losses(&self, name: &str) -> Vec<String> {
         let mut lines = Vec::new();
@@ -95,7 +112,8 @@ impl EvictedPod {
             name: text(&metadata["name"]),
             uid: text(&metadata["uid"]),
             is_terminating: is_terminating(pod),
-            has_controller: controller(pod).is_some(),
+            delayed_by: delays(pod),
+has_controller: controller(pod).is_some(),
             has_empty_dir: volumes.any(|volume| volume["emptyDir"].is_object()),
             tolerated: elements(&pod["spec"]["tolerations"])
                 .map(|toleration| text(&toleration["key"]))
@@ -104,14 +122,67 @@ impl EvictedPod {
         }
     }
 
+    fn full_name(&self) -> String {
+        format!("{}/{}", self.namespace, self.name)
+    }
+
     fn tolerates(&self, taint: &str) -> bool {
         self.tolerated.iter().any(|key| key.is_empty() || key == taint)
     }
 }
 
-pub(super) fn names<'p>(pods: impl IntoIterator<Item = &'p EvictedPod>) -> String {
-    let names = pods.into_iter().map(|pod| format!("{}/{}", pod.namespace, pod.name));
-    names.collect::<Vec<_>>().join(", ")
+fn names<'p>(pods: impl IntoIterator<Item = &'p EvictedPod>) -> String {
+    first_few(pods.into_iter().map(EvictedPod::full_name).collect())
+}
+
+fn first_few(texts: Vec<String>) -> String {
+    match texts.split_at_checked(MAX_NAMED) {
+        None | Some((_, [])) => texts.join(", "),
+        Some((first, rest)) => format!("{} and {} more", first.join(", "), rest.len()),
+    }
+}
+
+/// Returns the fields of a Pod or a PodDisruptionBudget that a drain reads. A tenant can fill the
+/// others with megabytes, in each of thousands of objects.
+pub(super) fn essentials(object: &Json) -> Json {
+    const FIELDS: [&[&str]; 15] = [
+        &["metadata", "annotations", "kubernetes.io/config.mirror"],
+        &["metadata", "deletionTimestamp"],
+        &["metadata", "finalizers"],
+        &["metadata", "labels"],
+        &["metadata", "managedFields"],
+        &["metadata", "name"],
+        &["metadata", "namespace"],
+        &["metadata", "ownerReferences"],
+        &["metadata", "uid"],
+        &["spec", "selector"],
+        &["spec", "terminationGracePeriodSeconds"],
+        &["spec", "tolerations"],
+        &["spec", "volumes"],
+        &["status", "disruptionsAllowed"],
+        &["status", "phase"],
+    ];
+    let mut kept = Json::Null;
+    for path in FIELDS {
+        let value = path.iter().fold(object, |parent, name| &parent[name]);
+        set(&mut kept, path, value.clone());
+    }
+    let container = json!({ "image": object["spec"]["containers"][0]["image"] });
+    set(&mut kept, &["spec", "containers"], json!([container]));
+    kept
+}
+
+fn delays(pod: &Json) -> Vec<String> {
+    let mut delays = Vec::new();
+    if let Some(finalizer) = pod["metadata"]["finalizers"][0].as_str() {
+        delays.push(format!("the finalizer {finalizer}"));
+    }
+    if let Some(seconds) = pod["spec"]["terminationGracePeriodSeconds"].as_u64()
+        && seconds > USUAL_GRACE_SECONDS
+    {
+        delays.push(format!("a grace period of {seconds} seconds"));
+    }
+    delays
 }
 
 fn must_leave(node: &Json, pod: &Json) -> bool {
