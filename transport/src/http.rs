@@ -57,7 +57,8 @@ impl Endpoint {
     }
 
     fn body_limit(&self) -> usize {
-        let is_large = ["/metrics", "/api/", "/apis/"].iter().any(|start| self.path.starts_with(start));
+        let is_large =
+            ["/metrics", "/api/", "/apis/"].iter().any(|start| self.path.starts_with(start));
         if is_large { LARGE_BODY_LIMIT } else { BODY_LIMIT }
     }
 

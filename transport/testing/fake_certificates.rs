@@ -38,6 +38,21 @@ impl World {
         );
     }
 
+    /// Writes a new cluster CA that is valid at any time, unless the host has one.
+    pub(super) fn put_kubernetes_ca(&mut self) {
+        const PATHS: [&str; 2] = ["/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key"];
+        let key = rcgen::KeyPair::generate().unwrap();
+        let mut params = rcgen::CertificateParams::default();
+        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
+        let certificate = params.self_signed(&key).unwrap().pem();
+        for (path, text) in PATHS.into_iter().zip([certificate, key.serialize_pem()]) {
+            let root = || "root".to_owned();
+            let content = self.text(path).unwrap_or(&text).into();
+            self.put(path, FakeFile { mode: 0o600, owner: root(), group: root(), content });
+        }
+    }
+
     /// Answers `Query::Certificates`.
     pub fn certificates(&self, path: &str) -> Reply {
         let Some(text) = self.text(path) else { return Reply::Absent };

@@ -162,6 +162,9 @@ impl World {
         let mut files = vec![("kubelet.conf".to_owned(), String::new())];
         let own = format!("{:?}", self.facts.as_ref().and_then(|facts| facts.attr("machine_id")));
         files.extend(keys.map(|name| (format!("pki/{name}"), format!("{name} of {own}"))));
+        if verb == "init" {
+            self.put_kubernetes_ca();
+        }
         let urls = self
             .text(config)
             .unwrap_or_default()

@@ -235,9 +235,6 @@ pub struct DestroyRequest<'a> {
     pub is_destroy: bool,
     /// True if the object is a member of a cluster that has not had quorum yet.
     pub is_bootstrapping: bool,
-    /// The objects of its module that it depends on and that [span hosts](Resource::spans_hosts),
-    /// as they are before any step. What `prior` has copied from them may be outdated.
-    pub spanning: Vec<Value>,
 }
 
 impl<'a> DestroyRequest<'a> {
@@ -250,7 +247,6 @@ impl<'a> DestroyRequest<'a> {
             turn: None,
             is_destroy: true,
             is_bootstrapping: false,
-            spanning: Vec::new(),
         }
     }
 }

@@ -84,6 +84,7 @@ fn known(objects: &BTreeMap<InstanceAddr, Stored>) -> BTreeMap<String, Json> {
             "etcd_servers",
             "unready",
             "found_flags",
+            "join_certificate_pem",
         ] {
             attributes[made] = Json::Null;
         }

@@ -115,7 +115,7 @@ async fn keys_are_captured_once_the_nodes_agree_and_are_never_dropped() {
     assert!(!read(&hosts[3], ENCRYPTION).contains("old"));
     let state = quorate_engine::state::render(bench.lock().state()).unwrap();
     let state = String::from_utf8(state).unwrap();
-    assert!(!state.contains("hidden") && !state.contains("ca.key of"), "{state}");
+    assert!(!state.contains("hidden") && !state.contains("PRIVATE KEY"), "{state}");
 
     hosts[1..4].iter().for_each(|host| drop(host.world().files.remove(CA_KEY)));
     let planned = bench.plan(&config(&three)).await;

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::value::Value;
+use quorate_providers::kubeadm::sets_up_node;
 
 use super::{Access, AccessKind, Effect};
 use crate::review::grouped;
@@ -36,7 +37,25 @@ pub fn access(plan: &Plan) -> Vec<Access> {
         kind: AccessKind::Host,
         description: format!("{lead} {}", machines.join(", ")),
     };
-    grouped(lines).into_iter().map(line).collect()
+    let mut access: Vec<Access> = grouped(lines).into_iter().map(line).collect();
+    access.extend(new_kubelet_certificates(plan));
+    access
+}
+
+/// A node that joins again looks like a repair, and a compromised worker can ask for that.
+fn new_kubelet_certificates(plan: &Plan) -> Option<Access> {
+    let mut names = Vec::new();
+    for object in plan.objects.iter().filter(|object| previous(object).is_some()) {
+        if object.change.steps().into_iter().any(sets_up_node) {
+            names.extend(object.change.after().and_then(|node| text(node, "node_name")));
+        }
+    }
+    if names.is_empty() {
+        return None;
+    }
+    let description =
+        format!("A new kubelet certificate, for its own name only, goes to {}", names.join(", "));
+    Some(Access::grant(AccessKind::Certificate, description))
 }
 
 /// Returns the start of a sentence, and the machine that completes it.

@@ -47,6 +47,8 @@ impl Planner<'_> {
             after: change.after(),
             apply: change.planned().map(|planned| (Job::Object(index), planned)),
             destroy: change.destroy_job(index),
+            is_forgotten: matches!(change, Change::Forget { .. }),
+
             is_created_first: matches!(
                 change,
                 Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. }

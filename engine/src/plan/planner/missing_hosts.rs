@@ -5,10 +5,8 @@ use crate::addr::InstanceAddr;
 use crate::plan::Exclusion;
 use crate::provider::Planned;
 use crate::quorum::lineage::Standing;
-use crate::scope::HeldBack;
-use crate::scope::{Extent, Goal};
+use crate::scope::{Extent, Goal, HeldBack};
 use crate::state::Status;
-use crate::value::Value;
 use crate::world::Host;
 
 impl Planner<'_> {
@@ -42,32 +40,6 @@ impl Planner<'_> {
             let rule = format!("{} waits, because a step of its change runs there.", object.addr);
             self.held_back.insert(object.addr.clone(), HeldBack { host: host.clone(), rule });
         }
-    }
-
-    /// See [`crate::provider::DestroyRequest::spanning`].
-    ///
-    /// The destroy steps need these values because the object's own copy may be outdated: a worker
-    /// could otherwise be drained through a control plane node that is gone.
-    pub(super) fn spanning_dependencies(&self, addr: &InstanceAddr) -> Vec<Value> {
-        let registry = &self.inputs.registry;
-        let Some(dependent) = self.stored.get(addr) else { return Vec::new() };
-        let mut values = Vec::new();
-        for block in dependent.depends_on.iter() {
-            if !registry.find_resource(&block.block.kind).is_some_and(|kind| kind.spans_hosts()) {
-                continue;
-            }
-            for (other, stored) in &self.state.objects {
-                if other.module != addr.module || other.config() != *block {
-                    continue;
-                }
-                // A change without steps only records what is so already.
-                let planned = self.plan.objects.iter().find(|object| object.addr == *other);
-                let recorded_only = planned.filter(|object| object.change.steps().is_empty());
-                let current = recorded_only.and_then(|object| object.change.after().cloned());
-                values.extend(current.or_else(|| stored.value(other, registry)));
-            }
-        }
-        values
     }
 
     /// Returns what `-exclude` keeps out of the plan. What waits for an unreachable host is listed

@@ -73,8 +73,8 @@ impl Planner<'_> {
         let is_destroy = self.options.goal == Goal::Destroy;
         let is_bootstrapping = self.clusters.get(addr).is_some_and(|cluster| cluster.is_new());
         let listed = leaves.and_then(|cluster| cluster.members.get(addr)?.listed.as_ref());
-        let spanning = self.spanning_dependencies(addr);
-        DestroyRequest { prior, leaves, listed, turn, is_destroy, is_bootstrapping, spanning }
+
+        DestroyRequest { prior, leaves, listed, turn, is_destroy, is_bootstrapping }
     }
 
     /// Plans the removal of one object. An imported object that stays on its host is forgotten.

@@ -66,6 +66,8 @@ pub struct ObjectChange<'a> {
     pub apply: Option<(Job, &'a Planned)>,
     /// The job that destroys the current object, if it has steps.
     pub destroy: Option<(Job, &'a [Step])>,
+    /// True if the object leaves the state, and stays on its host.
+    pub is_forgotten: bool,
     /// True for a replacement in which `apply` precedes `destroy`.
     pub is_created_first: bool,
     /// True if an earlier run left a change of the object unfinished.

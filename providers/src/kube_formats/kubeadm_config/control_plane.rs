@@ -13,7 +13,7 @@ use crate::kube_formats::taint::Taint;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kube_formats::yaml::{self, without_nulls};
 
-/// The bootstrap token's TTL: long enough for one join.
+/// The TTL of the token of `kubeadm init`, in case the run ends before it has deleted that.
 const TOKEN_TTL: &str = "15m0s";
 /// Where an API server mounts an encryption configuration that kubeadm did not know of.
 const ENCRYPTION_MOUNT: &str = "/etc/kubernetes-encryption";
@@ -174,8 +174,8 @@ impl Settings {
         self.with_tokens(node, etcd, Value::Null)
     }
 
-    /// Like [`Settings::init_config`], and also for `kubeadm token create`.
-    pub fn token_config(
+    /// Like [`Settings::init_config`], with the `token` that kubeadm creates in place of its own.
+    pub fn init_config_with_token(
         &self,
         node: &NodeSettings<'_>,
         etcd: &ExternalEtcd,
@@ -198,27 +198,17 @@ impl Settings {
     }
 
     /// Renders the configuration of `kubeadm join`. A node with an `advertise_address` joins the
-    /// control plane. `ca_hashes` are the SHA-256 digests of the cluster CAs' public keys.
-    pub fn join_config(
-        &self,
-        node: &NodeSettings<'_>,
-        token: &str,
-        ca_hashes: &[String],
-    ) -> Zeroizing<String> {
+    /// control plane. `discovery_file` is the path of a kubeconfig with the node's credentials.
+    pub fn join_config(&self, node: &NodeSettings<'_>, discovery_file: &str) -> String {
         let local = |address| json!({ "localAPIEndpoint": { "advertiseAddress": address } });
-        let ca_hashes: Vec<_> = ca_hashes.iter().map(|hash| format!("sha256:{hash}")).collect();
         let join = json!({
             "apiVersion": self.api_version(),
             "kind": "JoinConfiguration",
             "controlPlane": node.advertise_address.map(local),
-            "discovery": { "bootstrapToken": {
-                "apiServerEndpoint": self.cluster.get("controlPlaneEndpoint"),
-                "caCertHashes": ca_hashes,
-                "token": token,
-            } },
+            "discovery": { "file": { "kubeConfigPath": discovery_file } },
             "nodeRegistration": self.node_registration(node),
         });
-        yaml::document(&without_nulls(join)).into()
+        yaml::document(&without_nulls(join))
     }
 }
 

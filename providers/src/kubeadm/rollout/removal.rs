@@ -13,6 +13,7 @@ use quorate_engine::world::{Host, Step};
 
 use super::turns::KubernetesRollout;
 use super::{RolloutPlanner, TurnKind, is_on, kind};
+use crate::attrs;
 use crate::host::steps;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::health::NodeState;
@@ -49,10 +50,25 @@ pub(super) fn leaving_nodes(object: &ObjectChange<'_>) -> Vec<NodeHost> {
     if object.addr.is_on_lost_host() {
         return Vec::new();
     }
-    if object.destroy.is_none() {
+    if removal_job(object).is_none() {
         nodes.retain(|node| is_taken_off_list(object, node));
     }
     nodes
+}
+
+/// Returns the job in which the node of a `kubeadm_join` leaves. That of a worker may have no steps
+/// of its own, if its host is lost or wiped, and must still delete the Node object.
+fn removal_job(object: &ObjectChange<'_>) -> Option<Job> {
+    if let Some((job, _)) = object.destroy {
+        return Some(job);
+    }
+    if kind(object) != "kubeadm_join" || object.is_forgotten {
+        return None;
+    }
+    let (name, _) = join::worker(object.before?)?;
+    let keeps_name =
+        object.after.is_some_and(|after| attrs::text(after, "node_name") == Some(&name));
+    if keeps_name { None } else { Some(object.job) }
 }
 
 /// Returns true if a `kubeadm_cluster` no longer lists one of its recorded nodes.
@@ -136,7 +152,7 @@ impl<'a> RolloutPlanner<'a> {
         if let Some(rollout) = rollout {
             self.uncordon_nodes_that_stay(rollout, object);
         }
-        let Some((job, _)) = object.destroy else {
+        let Some(job) = removal_job(object) else {
             if let Some(rollout) = rollout {
                 self.finish_removal_from_lost_host(rollout, object);
             }
@@ -166,14 +182,17 @@ impl<'a> RolloutPlanner<'a> {
             turn.guards.gate = None;
         }
         // That would stop the member too.
-        if is_usable && !self.runs_static_pod_member(&node.host) {
+        if object.destroy.is_some() && !self.runs_static_pod_member(&node.host) {
             finish.push(stop_pods(&node.host));
         }
         match object.apply {
             // An earlier run has drained the node, and given its name to the successor.
-            _ if object.addr.deposed.is_some() => turn.guards.drain = None,
+            _ if object.addr.deposed.is_some() => {
+                turn.guards.drain = None;
+                self.free_name_for_successor(rollout, node);
+            }
             // The successor's join deletes the Node object, and takes its name.
-            Some((successor, _)) if object.is_created_first => {
+            Some((successor, _)) if object.is_created_first && object.destroy.is_some() => {
                 let before = Vec::from_iter(turn.guards.drain.take());
                 self.protect_removal(
                     successor,
@@ -194,6 +213,18 @@ impl<'a> RolloutPlanner<'a> {
             return self.result.protections.push((job, protection));
         }
         self.protect_removal(job, protection, precedes);
+    }
+
+    /// Deletes the Node object of a worker before the interrupted join of its successor resumes.
+    /// That join takes the object for its own, and would wait for this kubelet to stop.
+    fn free_name_for_successor(&mut self, rollout: &KubernetesRollout, node: &NodeHost) {
+        let is_successor = |other: &&NodeHost| other.name == node.name && !other.is_control_plane;
+        let Some(successor) = rollout.joining.iter().find(is_successor) else { return };
+        let Some((job, _)) = setups(self.plan).find(|(_, host)| **host == successor.host) else {
+            return;
+        };
+        let before = Vec::from_iter(self.delete_node(rollout, node));
+        self.result.protections.push((job, Protection { before, ..Protection::default() }));
     }
 
     /// Deletes the Node object of a control plane node whose host was lost after an interrupted run

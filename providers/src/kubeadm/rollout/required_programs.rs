@@ -45,8 +45,9 @@ impl RolloutPlanner<'_> {
     }
 
     fn add_stops(&self, object: &ObjectChange<'_>, steps: &[Step], losses: &mut Losses) {
-        // The machine joins again, with another name or role.
-        if steps.iter().any(|step| step.effects.contains(&NodeEffect::Leave)) {
+        // The machine joins again, possibly with another name or role.
+        let mut effects = steps.iter().flat_map(|step| &step.effects);
+        if effects.any(|effect| matches!(effect, NodeEffect::Leave | NodeEffect::SetUp)) {
             return;
         }
         for step in steps {

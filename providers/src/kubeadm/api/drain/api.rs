@@ -1,18 +1,17 @@
 //! Sends the requests that drain or change a node to the API server of a host.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use hyper::Method;
 use quorate_engine::advice::{Quorate, help};
-use quorate_engine::world::{Reply, WorldError};
+use quorate_engine::world::{Reply, WorldError, join_all};
 use quorate_transport::error;
 use quorate_transport::services::Caller;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use std::collections::BTreeSet;
-use quorate_engine::world::join_all;
 use super::cordon::{self, Ready, Scheduling};
 use super::pods::{self, EvictedPod, Pods};
 use crate::kube_formats::node_marks::NodeMarks;
@@ -144,7 +143,8 @@ impl NodeEdit {
             if let Some(Json::Object(metadata)) = edited.get_mut("metadata") {
                 metadata.remove("managedFields");
             }
-            let path = format!("{NODES}/{name}"); let reply = client.send(&path, (Method::PUT, edited.to_string())).await;
+            let path = format!("{NODES}/{name}");
+            let reply = client.send(&path, (Method::PUT, edited.to_string())).await;
             response_body(&reply.map_err(|error| error.detail)?)?;
         }
         let mut result = Ok(());
@@ -197,12 +197,13 @@ async fn read_node(caller: &Caller, name: &str) -> Result<Option<Json>, String> 
 }
 
 async fn list_pods(caller: &Caller, node: &str) -> Result<Vec<Json>, String> {
-    paging::list(|path| get(caller, path), PODS, Some(("spec.nodeName", node)), pods::essentials).await
+    paging::list(|path| get(caller, path), PODS, Some(("spec.nodeName", node)), pods::essentials)
+        .await
 }
 
 async fn read_pods(caller: &Caller, name: &str) -> Result<Pods, String> {
     let (node, pods) = tokio::try_join!(read_node(caller, name), list_pods(caller, name))?;
-// The pods of a deleted node are garbage, which the controller manager collects.
+    // The pods of a deleted node are garbage, which the controller manager collects.
     let pods = if node.is_some() { pods } else { Vec::new() };
     let node = node.unwrap_or_default();
     let budgets = read_budgets(caller, &Pods::of(&node, &pods, &[])).await;

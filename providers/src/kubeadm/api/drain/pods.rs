@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use crate::kube_formats::node_marks::set;
 use super::cordon::{self, Ready, Scheduling};
+use crate::kube_formats::node_marks::set;
 use crate::kubeadm::api::response::elements;
 
 /// The programs whose image can serve for a test pod. See `transport/src/script/pod.sh`.
@@ -113,7 +113,7 @@ impl EvictedPod {
             uid: text(&metadata["uid"]),
             is_terminating: is_terminating(pod),
             delayed_by: delays(pod),
-has_controller: controller(pod).is_some(),
+            has_controller: controller(pod).is_some(),
             has_empty_dir: volumes.any(|volume| volume["emptyDir"].is_object()),
             tolerated: elements(&pod["spec"]["tolerations"])
                 .map(|toleration| text(&toleration["key"]))

@@ -7,10 +7,12 @@
 use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use zeroize::Zeroizing;
 
 use crate::host::steps;
 use crate::kubeadm::api::client::{self, ApiRoute};
@@ -19,6 +21,7 @@ use crate::kubeadm::resource::node_config;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
 use crate::kubeadm::turn::restart;
 use crate::kubelet::failure_log;
+use crate::tls::random_hex;
 
 /// The phases that start the control plane.
 const LOCAL_PHASES: [&str; 6] =
@@ -39,6 +42,11 @@ const START_LIMIT: Duration = Duration::from_secs(300);
 /// The time for a load balancer's health checks to find the API server.
 const ENDPOINT_LIMIT: Duration = Duration::from_secs(20);
 
+/// The ID of the bootstrap token of `kubeadm init`. The phase that creates the token cannot be
+/// skipped, because it also lets the kubelets renew their certificates. With a fixed ID, Quorate
+/// deletes that token and no other, also when it resumes.
+const TOKEN_ID: &str = "quorat";
+
 #[derive(Serialize, Deserialize)]
 enum InitWait {
     FirstApiServer,
@@ -57,16 +65,23 @@ pub(super) struct KubeadmInit<'a> {
 }
 
 impl KubeadmInit<'_> {
-    pub fn steps(&self) -> [Step; 4] {
+    pub fn steps(&self) -> Vec<Step> {
         let KubeadmInit { host, options, is_retry, .. } = *self;
         let later = self.skipping(&LATER_PHASES);
         let skip_local = format!("--skip-phases={}", self.skipping(&LOCAL_PHASES).join(","));
-        [
+        let mut steps = vec![
             options.kubeadm(host, ["init", INIT_CONFIG], &later, is_retry),
             self.until_api_server_is_ready(),
             self.until_endpoint_answers(),
             node::command(host, &["kubeadm", "init", &skip_local, "--config", INIT_CONFIG]),
-        ]
+        ];
+        if !self.skipped.contains(&"bootstrap-token") {
+            let token = format!("secret/bootstrap-token-{TOKEN_ID}");
+            let kubectl = ["kubectl", "--kubeconfig", ADMIN_CONF, "--namespace=kube-system"];
+            let delete = ["delete", &token, "--ignore-not-found"];
+            steps.push(node::command(host, &[&kubectl[..], &delete].concat()));
+        }
+        steps
     }
 
     fn skipping(&self, phases: &[&'static str]) -> Vec<&str> {
@@ -105,6 +120,13 @@ impl KubeadmInit<'_> {
         };
         Step::on(self.host, wait)
     }
+}
+
+/// Generates the token for [`KubeadmInit::steps`], which nobody gets.
+pub(super) fn token() -> Result<Zeroizing<String>, Diagnostic> {
+    let secret = random_hex(8)
+        .map_err(|why| Diagnostic::external("Cannot generate a key", format!("{why}.")))?;
+    Ok(format!("{TOKEN_ID}.{}", *secret).into())
 }
 
 /// Evaluates a wait of [`KubeadmInit::steps`]. Returns `None` for other steps.

@@ -255,8 +255,9 @@ impl Resource for KubeadmCluster {
                 taints: registration.taints(),
                 kubelet_flags: registration.flags_of_new_node(first_node.address.as_deref(), facts),
             };
-            let config = settings.init_config(&node, &ExternalEtcd::new(cluster.endpoints));
-            files.insert(paths::INIT_CONFIG.into(), config.into());
+            let etcd = ExternalEtcd::new(cluster.endpoints);
+            let config = settings.init_config_with_token(&node, &etcd, &init::token()?);
+            files.insert(paths::INIT_CONFIG.into(), config);
             node::fill(&mut steps, &files)?;
         }
         // `seal_results` adds to the earlier keys.

@@ -57,7 +57,7 @@ pub(crate) fn fingerprint(reply: &Reply) -> Option<String> {
 }
 
 /// Returns the digest of the public key of each certificate.
-pub(crate) fn fingerprints(bundle: Option<String>) -> Vec<String> {
+fn fingerprints(bundle: Option<String>) -> Vec<String> {
     let certificates = Certificate::bundle(&bundle.unwrap_or_default()).unwrap_or_default();
     let infos = certificates.iter().filter_map(|certificate| certificate.info().ok());
     infos.map(|info| info.key_fingerprint).collect()

@@ -1,17 +1,21 @@
 //! `kubeadm_join`: a worker or control plane node of a `kubeadm_cluster`.
 //!
-//! The bootstrap token is generated at apply time and never appears in the state, a plan or a
-//! command line. Both hosts hold it briefly in a root-only file. A control plane node gets the keys
+//! A node joins with a certificate for its own name ([`discovery`]), whose key is generated at apply
+//! time and never appears in the state, a plan or a command line. A control plane node gets the keys
 //! from the state, and the declared files. kubeadm reads the settings from the cluster, so the
 //! declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`). That
 //! node must already have the etcd CA certificate and its own etcd client certificate.
 
+mod discovery;
 pub(crate) mod registered;
+mod rejoin;
 mod reregistration;
 
 use std::sync::LazyLock;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
@@ -19,11 +23,12 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
-use zeroize::Zeroizing;
 
+use self::discovery::DiscoveryFile;
 use self::registered::Registered;
+use self::rejoin::Rejoin;
 use super::cluster::{self, Captured, ControlPlaneAttrs};
-use super::external_etcd::ca_key;
+
 use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -38,8 +43,8 @@ use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
 use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
 use crate::kubeadm::turn::restart;
-use crate::tls::random_hex;
-use crate::{attrs, import_id};
+use crate::tls::Certificate;
+use crate::{attrs, import_id, pki};
 
 /// The node's `JoinConfiguration`.
 const JOIN_CONFIG: &str = "/etc/kubernetes/kubeadm-join.yaml";
@@ -62,8 +67,12 @@ attributes! {
         computed found_flags: Option<KubeletFlags> [volatile()],
         /// True if its Node object is gone, or lacks the role of a control plane node.
         computed unregistered: Option<bool> [volatile()],
-        /// For a worker, the host of the control plane node through which it leaves.
-        computed via: Option<ManagedHost> [bookkeeping()],
+        /// Set while a node that is no longer configured is refreshed.
+        computed leaving: Option<bool> [volatile()],
+        /// True for such a worker if it has no kubeconfig, so that only its Node object is left.
+        computed wiped: Option<bool> [volatile()],
+        /// The certificate with which the node has last joined, and the cluster's CA after it.
+        computed join_certificate_pem: Option<String> [bookkeeping()],
         /// True for a control plane node.
         computed control_plane: Option<bool>,
     }
@@ -98,6 +107,10 @@ impl Resource for KubeadmJoin {
         Err(import_id::refused(detail, help))
     }
 
+    fn to_refresh(&self, stored: Value, config: &Value) -> Value {
+        attrs::with(&stored, [JoinAttrs::leaving(config.is_null().then_some(true))])
+    }
+
     /// The kubeconfig may embed the node's private key, so no reply has its content.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = JoinAttrs::of(attrs).host() else { return Vec::new() };
@@ -117,15 +130,21 @@ impl Resource for KubeadmJoin {
                 }
                 _ => false,
             };
-            let seen = [flags, JoinAttrs::unregistered(is_unregistered.then_some(true))];
+            let unregistered = JoinAttrs::unregistered(is_unregistered.then_some(true));
+            let seen = [flags, unregistered, JoinAttrs::leaving(None)];
             Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
+        } else if JoinAttrs::of(attrs).leaving() == Some(true) && worker(attrs).is_some() {
+            // A worker must not escape its removal by claiming that it is gone already.
+            Seen::Present(attrs::with(attrs, [JoinAttrs::wiped(true), JoinAttrs::leaving(None)]))
         } else {
             Seen::Absent
         }
     }
 
     fn expected(&self, stored: Value) -> Value {
-        attrs::with(&stored, [JoinAttrs::found_flags(None), JoinAttrs::unregistered(None)])
+        let healthy =
+            [JoinAttrs::found_flags(None), JoinAttrs::unregistered(None), JoinAttrs::leaving(None)];
+        attrs::with(&stored, healthy)
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -133,13 +152,15 @@ impl Resource for KubeadmJoin {
         let cluster_object = cluster_of(request.config);
         let cluster = ControlPlaneAttrs::read(cluster_object)?;
         let is_control_plane = cluster.nodes.contains_key(&node.node_name);
-        let leaves_via = if is_control_plane { None } else { cluster.via.clone() };
+
         let found = JoinAttrs::found_flags(JoinAttrs::of(request.proposed).found_flags());
         let computed = [
-            JoinAttrs::via(leaves_via),
             JoinAttrs::control_plane(is_control_plane),
             found,
             JoinAttrs::unregistered(None),
+            JoinAttrs::leaving(None),
+            JoinAttrs::wiped(None),
+            JoinAttrs::join_certificate_pem(JoinAttrs::of(request.proposed).join_certificate_pem()),
         ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
@@ -149,7 +170,7 @@ impl Resource for KubeadmJoin {
             }
         }
         if let Some(prior) = request.prior {
-            if node.must_rejoin(&JoinAttrs::read(prior)?, is_control_plane) {
+            if node.differs_from(&JoinAttrs::read(prior)?, is_control_plane) {
                 planned.replace = Some("its host, role or node name changes".to_owned());
             } else {
                 converge(request, prior, cluster.via.as_deref(), &mut planned)?;
@@ -159,7 +180,7 @@ impl Resource for KubeadmJoin {
         if !runs_kubernetes(&node.host) {
             return Ok(planned);
         }
-        // The bootstrap token is created through a running API server.
+        // kubeadm reads the settings through a running API server.
         let Some(via) = cluster.via else {
             return Err(node.cannot_join("no node is known to have an API server"));
         };
@@ -178,7 +199,9 @@ impl Resource for KubeadmJoin {
             return Err(unknown_node(&node.host));
         }
         let keys = if is_control_plane { node.key_files(request.config)? } else { Vec::new() };
-        planned.steps = node.join(request, &via, &keys)?;
+        node.join(request, &via, &keys, &mut planned)?;
+        let certificate = [Names::<JoinAttrs>::join_certificate_pem];
+        planned.after = attrs::with_unknown(&planned.after, &SCHEMA, &certificate);
         // The raw value, because it is unknown if the same run captures the keys.
         planned.unseals = cluster_object.attr(Names::<Captured>::sealed_keys).cloned();
         Ok(planned)
@@ -190,19 +213,10 @@ impl Resource for KubeadmJoin {
     /// certificates and data of an etcd member on the same host.
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
         let Ok(node) = JoinAttrs::read(request.prior) else { return Vec::new() };
-        if !runs_kubernetes(&node.host) {
+        if !runs_kubernetes(&node.host) || node.wiped == Some(true) {
             return Vec::new();
         }
         let mut steps = Vec::new();
-        // Only a worker has `via`.
-        if let Some(recorded_via) = &node.via {
-            // The cluster may have chosen another node while this one was unreachable.
-            let mut clusters = request.spanning.iter();
-            let current_via = clusters.find_map(|cluster| ControlPlaneAttrs::of(cluster).via());
-            let via = current_via.as_ref().unwrap_or(recorded_via);
-            // An interrupted join may have left its bootstrap token there.
-            steps.push(files::remove(via, &node.token_file()));
-        }
         if node.control_plane == Some(true) {
             steps.extend(node::remove_control_plane(&node.host));
         } else {
@@ -210,6 +224,7 @@ impl Resource for KubeadmJoin {
         }
         steps.push(files::remove(&node.host, CA));
         steps.push(files::remove(&node.host, JOIN_CONFIG));
+        steps.push(files::remove(&node.host, discovery::PATH));
         steps.push(Step::on(&node.host, Op::RemoveDir { path: format!("{}/pki", paths::DIR) }));
         steps
     }
@@ -222,13 +237,20 @@ impl Resource for KubeadmJoin {
         } else {
             registered::status(step, replies)
                 .or_else(|| reregistration::status(step, replies))
+                .or_else(|| rejoin::status(step, replies))
                 .or_else(|| node::status(step, replies))
                 .unwrap_or_else(WaitStatus::unevaluated)
         }
     }
 
-    /// Fills in the files that the plan left unknown: the unsealed keys, and kubeadm's
-    /// configurations with a new bootstrap token. So a saved plan has neither in plaintext.
+    fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
+        let Some(pem) = JoinAttrs::of(object).join_certificate_pem() else { return Vec::new() };
+        let info = Certificate::from_pem(&pem).and_then(|certificate| certificate.info());
+        Vec::from_iter(info.map(|info| pki::record(addr.instance().to_string(), &info, &pem, &pem)))
+    }
+
+    /// Fills in the files that the plan left unknown: the unsealed keys, kubeadm's configurations
+    /// and the node's certificate. So a saved plan has no key in plaintext.
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         if !steps.iter().any(node::sets_up_node) {
@@ -239,8 +261,9 @@ impl Resource for KubeadmJoin {
         let Some(capture) = cluster::unseal(cluster_object, env)? else {
             return Err(node.cannot_join("the keys are not captured"));
         };
-        let random = |bytes| random_hex(bytes).map_err(|why| node.cannot_join(&why.to_string()));
-        let token = Zeroizing::new(format!("{}.{}", &*random(3)?, &*random(8)?));
+        let endpoint = Declared::of(cluster_object)?.endpoint().to_owned();
+        let discovery = DiscoveryFile::issue(&capture.keys, &endpoint, &node.node_name, env.now())
+            .map_err(|why| node.cannot_join(&format!("its certificate cannot be issued: {why}")))?;
         let ControlPlaneAttrs { nodes, endpoints, via, .. } =
             ControlPlaneAttrs::read(cluster_object)?;
         let socket = Options::of(cluster_object).cri_socket();
@@ -256,9 +279,8 @@ impl Resource for KubeadmJoin {
             taints: registration.taints(),
             kubelet_flags: registration.flags_of_new_node(address.as_deref(), facts),
         };
-        // The node trusts only an API server with this CA.
-        let ca_hashes = ca_key::fingerprints(Captured::of(cluster_object).ca_certificate_pem());
         let mut files = capture.keys.files();
+        files.insert(discovery::PATH.into(), discovery.text);
         files.extend(Declared::of(cluster_object)?.texts());
         files.extend(cluster::encryption::file_for(&steps, cluster_object, env)?);
         let declared =
@@ -271,12 +293,13 @@ impl Resource for KubeadmJoin {
             cri_socket: socket.as_deref(),
             ..NodeSettings::default()
         };
-        let token_config =
-            declared.token_config(&via_settings, &ExternalEtcd::new(endpoints), &token);
-        files.insert(node.token_file(), token_config);
-        let join_config = declared.join_config(&settings, &token, &ca_hashes);
-        files.insert(JOIN_CONFIG.into(), join_config);
+        let upload = declared.init_config(&via_settings, &ExternalEtcd::new(endpoints));
+        files.insert(node.upload_file(), upload.into());
+        files.insert(JOIN_CONFIG.into(), declared.join_config(&settings, discovery::PATH).into());
         node::fill(&mut steps, &files)?;
+        let ca = Captured::of(cluster_object).ca_certificate_pem().unwrap_or_default();
+        let after =
+            attrs::with(&after, [JoinAttrs::join_certificate_pem(discovery.certificate_pem + &ca)]);
         Ok(Realized { after, steps })
     }
 }
@@ -353,7 +376,7 @@ fn cluster_of(config: &Value) -> &Value {
 
 impl JoinAttrs {
     /// Returns true if the node differs from `prior` in what kubeadm cannot change after a join.
-    fn must_rejoin(&self, prior: &JoinAttrs, is_control_plane: bool) -> bool {
+    fn differs_from(&self, prior: &JoinAttrs, is_control_plane: bool) -> bool {
         let changes_host = !prior.host.is_same_machine(&self.host);
         let changes_name = prior.node_name != self.node_name;
         // An imported node has no recorded role.
@@ -390,47 +413,46 @@ impl JoinAttrs {
     }
 
     /// Returns a path of the node's own, because several nodes may join through one host at once.
-    fn token_file(&self) -> String {
-        format!("{}/kubeadm-token-{}.yaml", paths::DIR, self.node_name.replace('/', ""))
+    fn upload_file(&self) -> String {
+        format!("{}/kubeadm-upload-{}.yaml", paths::DIR, self.node_name.replace('/', ""))
     }
 
-    /// Returns the steps that join the node with a new bootstrap token from the control plane node
-    /// `via`. `keys` are the [`JoinAttrs::key_files`], and are empty for a worker.
+    /// Plans the steps that join the node. `via` is a control plane node, and `keys` are the
+    /// [`JoinAttrs::key_files`], which are empty for a worker.
     fn join(
         &self,
         request: &PlanRequest<'_>,
         via: &Host,
         keys: &[String],
-    ) -> Result<Vec<Step>, Refusal> {
+        planned: &mut Planned,
+    ) -> Result<(), Refusal> {
         let host = &self.host;
-        let token_file = &*self.token_file();
         let is_retry = request.in_flight;
         let is_control_plane = !keys.is_empty();
         let options = Options::read(cluster_of(request.config))?.despite(request.missing);
-
         let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
         let declared_version =
             ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
         steps.extend(binaries::activate(host, declared_version.as_deref()));
         steps.push(self.until_ready_for_kubeadm(cluster_of(request.config))?);
-        // kubeadm rejects the name of a Node that still counts as ready.
-        let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
-        if was_node {
-            steps.push(node::delete(via, &self.node_name));
-        }
 
-        // The token is passed in a file, because every user of the host can read a command line.
-        steps.push(node::write(via, token_file, Content::Unknown));
-        steps.push(node::command(via, &["kubeadm", "token", "create", "--config", token_file]));
+        let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
+        let rejoin = if was_node && !is_control_plane { self.rejoin(request, via) } else { None };
+        match &rejoin {
+            Some(rejoin) => steps.extend(rejoin.before()),
+            // kubeadm rejects the name of a Node that still counts as ready.
+            None if was_node => steps.push(node::delete(via, &self.node_name)),
+            None => {}
+        }
         if is_control_plane {
             // The ConfigMaps may lack the version or the encryption that the API servers have, and
             // may have settings that are not declared.
-            let upload =
-                ["kubeadm", "init", "phase", "upload-config", "all", "--config", token_file];
+            let file = &self.upload_file();
+            let upload = ["kubeadm", "init", "phase", "upload-config", "all", "--config", file];
+            steps.push(node::write(via, file, Content::Unknown));
             steps.push(node::command(via, &upload));
+            steps.push(files::remove(via, file));
         }
-        steps.push(files::remove(via, token_file));
-
         // A rebuild may have begun on this host, and moved to another when it went off. While this
         // file exists, the node counts as new.
         if is_control_plane {
@@ -440,17 +462,39 @@ impl JoinAttrs {
             steps.push(node::write(host, path, Content::Unknown));
         }
         steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
+        steps.push(node::write(host, discovery::PATH, Content::Unknown));
         steps.push(node::enable_kubelet(host));
-        steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], is_retry));
-        // That file contains the token too.
+        let has_leftovers = is_retry || rejoin.is_some();
+        steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], has_leftovers));
+        steps.push(files::remove(host, discovery::PATH));
         steps.push(files::remove(host, JOIN_CONFIG));
+        if let Some(rejoin) = rejoin {
+            steps.extend(rejoin.after());
+            planned.warnings.extend(rejoin.warning());
+        }
         if is_control_plane {
             steps.push(restart::until_ready(host));
             if is_retry {
                 steps.extend(restart::after_repeated_setup(host));
             }
         }
-        Ok(steps)
+        planned.steps = steps;
+        Ok(())
+    }
+
+    /// Returns `None` if a worker takes over the name of another machine or of another role.
+    fn rejoin<'a>(&'a self, request: &PlanRequest<'_>, via: &'a Host) -> Option<Rejoin<'a>> {
+        let previous = request.replaced.or(request.lost).unwrap_or(request.proposed);
+        if JoinAttrs::read(previous).is_ok_and(|previous| self.differs_from(&previous, false)) {
+            return None;
+        }
+        Some(Rejoin {
+            name: &self.node_name,
+            host: &self.host,
+            via,
+            recorded: Registration::of(previous),
+            wanted: Registration::of(request.proposed),
+        })
     }
 
     fn until_ready_for_kubeadm(&self, cluster: &Value) -> Result<Step, Refusal> {
