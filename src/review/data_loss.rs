@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::world::{Host, Op, Step};
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::recovery::has_encryption_keys;
 use serde_json::Value as Json;
 
 use super::SealedKeys;
@@ -110,7 +112,8 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<Help> {
         return None;
     }
     let addr = &object.addr;
-    let keys = SealedKeys::of(addr, object.change.before()?)?;
+    let before = object.change.before()?;
+    let keys = SealedKeys::of(addr, before)?;
     let successor = plan.objects.iter().find(|new| {
         let is_similar =
             new.addr.block.kind == addr.block.kind && new.addr.config() != addr.config();
@@ -119,5 +122,13 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<Help> {
     let hint = successor.map_or(Help::default(), |_| {
         help!(" (to rename it instead, first run `{}`)", Quorate::StateMv)
     });
-    Some(Help::from(keys.description) + hint)
+    let mut line = Help::from(keys.description) + hint;
+    if *addr.block.kind == *CLUSTER && has_encryption_keys(before) {
+        line += help!(
+            ". Without them, the encrypted data in all snapshots is unreadable. To keep them, \
+             first run: {}",
+            keys.export_command
+        );
+    }
+    Some(line)
 }

@@ -17,13 +17,13 @@ mod membership;
 mod registry;
 pub(crate) mod scheduled_plan;
 pub mod schema;
+mod secret_digest;
 pub(crate) mod sensitive;
 pub mod terraform_data;
 
 use std::collections::BTreeMap;
 use std::ops::{Range, RangeInclusive};
 
-use schema::Schema;
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
@@ -34,10 +34,12 @@ use crate::quorum::{ClusterId, Member, MemberChange, ObservedCluster, ObservedMe
 use crate::value::Value;
 use crate::world::activity::Activity;
 use crate::world::{Ask, Host, Machine, Reply, Step};
+use schema::Schema;
 
 pub use certificates::{IssuedCertificate, Issuer, RemovedCa};
 pub use membership::{Membership, Remains};
 pub use registry::Registry;
+pub use secret_digest::SecretDigest;
 
 /// A resource type's rejection of a configuration or change.
 #[derive(Clone, Debug, PartialEq)]

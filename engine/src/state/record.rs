@@ -3,20 +3,14 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
 use super::encode;
 use crate::diag::Diagnostic;
-use crate::provider::Env;
+use crate::provider::{Env, SecretDigest};
 use crate::value::{Text, Type, Value};
-
-/// The PBKDF2-HMAC-SHA-256 iteration count for the digest of a secret. It slows down brute-forcing
-/// of short passwords. A plan computes one digest per secret.
-const ROUNDS: u32 = 50_000;
 
 /// Attributes without unknown values or plaintext secrets, as guaranteed by the constructors.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,8 +25,8 @@ pub struct Record {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct SealedSecret {
     path: Vec<Text>,
-    salt: String,
-    digest: String,
+    #[serde(flatten)]
+    digest: SecretDigest,
     sealed: String,
     #[serde(skip)]
     comparisons: Comparisons,
@@ -119,6 +113,11 @@ impl Record {
         Ok(self.secrets.iter().fold(plain, |value, secret| secret.put_into(value, ty, like)))
     }
 
+    /// Returns the digest of each secret, with the names that lead to it.
+    pub(crate) fn secret_digests(&self) -> Vec<(&[Text], &SecretDigest)> {
+        self.secrets.iter().map(|secret| (&secret.path[..], &secret.digest)).collect()
+    }
+
     /// Returns the value with all secrets decrypted. They remain marked as sensitive.
     ///
     /// # Errors
@@ -203,6 +202,13 @@ fn known_part(value: &Value) -> Value {
     }
 }
 
+impl SecretDigest {
+    /// Returns true if the recorded secret is this string.
+    pub fn matches_text(&self, text: &str) -> bool {
+        self.matches(&bytes_of(&text.into()))
+    }
+}
+
 impl SealedSecret {
     fn new(path: &[Text], secret: &Value, env: &dyn Env) -> Result<Self, RecordError> {
         let bytes = bytes_of(secret);
@@ -212,8 +218,7 @@ impl SealedSecret {
             .map_err(|diagnostic| RecordError::Unsealed { path: path.join("."), diagnostic })?;
         Ok(SealedSecret {
             path: path.to_vec(),
-            salt: STANDARD.encode(salt),
-            digest: STANDARD.encode(digest(&bytes, &salt)),
+            digest: SecretDigest::of(&bytes, &salt),
             sealed,
             comparisons: Comparisons::default(),
         })
@@ -224,8 +229,7 @@ impl SealedSecret {
         if let Some((_, is_match)) = comparisons.iter().find(|(compared, _)| compared == value) {
             return *is_match;
         }
-        let salt = STANDARD.decode(&self.salt).unwrap_or_default();
-        let is_match = STANDARD.encode(digest(&bytes_of(value), &salt)) == self.digest;
+        let is_match = self.digest.matches(&bytes_of(value));
         comparisons.push((value.clone(), is_match));
         is_match
     }
@@ -268,15 +272,6 @@ fn secrets_in<'a>(value: &'a Value, found: &mut Vec<&'a Value>) {
 fn bytes_of(value: &Value) -> Zeroizing<Vec<u8>> {
     let json = encode::encode(&value.revealed(), &Type::Any).unwrap_or(Json::Null);
     Zeroizing::new(json.to_string().into_bytes())
-}
-
-/// Returns a slow, salted digest, with which a plan detects a change without decrypting the value.
-/// A plain hash of a short password could be brute-forced.
-fn digest(bytes: &[u8], salt: &[u8]) -> [u8; 32] {
-    let mut out = [0; 32];
-    let rounds = std::num::NonZeroU32::new(ROUNDS).unwrap_or(std::num::NonZeroU32::MIN);
-    aws_lc_rs::pbkdf2::derive(aws_lc_rs::pbkdf2::PBKDF2_HMAC_SHA256, rounds, salt, bytes, &mut out);
-    out
 }
 
 fn type_at(ty: &Type, path: &[Text]) -> Type {

@@ -37,6 +37,11 @@ pub async fn is_known_not_to_be_node(look: &dyn Look, host: &Host) -> bool {
     look.ask(host, vec![query]).await.is_ok_and(|replies| replies == [Reply::Absent])
 }
 
+/// Returns true if an object has a key that encrypts data in etcd.
+pub fn has_encryption_keys(object: &Value) -> bool {
+    !known(object).names().is_empty()
+}
+
 /// Returns the `networking.podSubnet` that an object declares.
 pub fn pod_subnet(object: &Value) -> Option<String> {
     Declared::of(object).ok()?.cluster_fields().remove("networking.podSubnet")
@@ -110,7 +115,7 @@ impl ObservedControlPlane {
 
     /// Returns true if the state has an encryption key.
     pub fn encrypts(&self) -> bool {
-        !known(&self.object).names().is_empty()
+        has_encryption_keys(&self.object)
     }
 
     /// Returns the steps that add the sealed keys that a snapshot `needs` to the API servers of

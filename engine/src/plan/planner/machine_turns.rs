@@ -49,6 +49,7 @@ impl Planner<'_> {
             destroy: change.destroy_job(index),
             is_forgotten: matches!(change, Change::Forget { .. }),
 
+            secrets: stored.map(|stored| stored.record.secret_digests()).unwrap_or_default(),
             is_created_first: matches!(
                 change,
                 Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. }

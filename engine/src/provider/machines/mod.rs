@@ -12,11 +12,11 @@ use serde_json::Value as Json;
 
 use super::host_checks::StoredObjects;
 use super::scheduled_plan::Job;
-use super::{Planned, Rollback, WaitStatus};
+use super::{Planned, Rollback, SecretDigest, WaitStatus};
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::advice::Help;
 use crate::diag::Diagnostic;
-use crate::value::Value;
+use crate::value::{Text, Value};
 use crate::world::{Host, Look, Reply, Step};
 
 pub use disruption::{Disruption, Drain, MachineAction, NoDrain};
@@ -68,6 +68,8 @@ pub struct ObjectChange<'a> {
     pub destroy: Option<(Job, &'a [Step])>,
     /// True if the object leaves the state, and stays on its host.
     pub is_forgotten: bool,
+    /// The digest of each secret that the state has of it, with the names that lead to that secret.
+    pub secrets: Vec<(&'a [Text], &'a SecretDigest)>,
     /// True for a replacement in which `apply` precedes `destroy`.
     pub is_created_first: bool,
     /// True if an earlier run left a change of the object unfinished.

@@ -6,6 +6,7 @@ mod package;
 mod preparation;
 mod removal;
 mod required_programs;
+mod secret_files;
 mod service;
 pub mod survey;
 pub mod turns;
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use self::existing_nodes::{ExistingNodes, Transition};
+use self::secret_files::SecretFiles;
 use self::survey::{NodeSurvey, Nodes};
 use self::turns::KubernetesRollout;
 use crate::host::node_programs::effects_of;
@@ -45,6 +47,8 @@ struct SurveyRequest {
     /// True if programs may stop without a failure: those that an interrupted run has told to
     /// restart, or all API servers during a restore.
     expects_restarts: bool,
+    /// The files to look for, on the host of each control plane node that leaves.
+    secret_files: Vec<(Host, SecretFiles)>,
 }
 
 #[async_trait::async_trait]
@@ -87,8 +91,13 @@ impl Machines for RollingMachines {
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut surveys = BTreeMap::new();
-        for (name, SurveyRequest { cluster, selected, .. }) in requests {
-            surveys.insert(name, NodeSurvey::take(look, &cluster, &selected).await);
+        for (name, SurveyRequest { cluster, selected, secret_files, .. }) in requests {
+            let mut survey = NodeSurvey::take(look, &cluster, &selected).await;
+            for (host, files) in secret_files {
+                let paths = files.find_irreplaceable(look, &host).await;
+                survey.irreplaceable_files.insert(host.address().to_string(), paths);
+            }
+            surveys.insert(name, survey);
         }
         json!(surveys)
     }
@@ -182,22 +191,23 @@ impl<'a> RolloutPlanner<'a> {
         self.static_pod_hosts.iter().any(|other| other.address() == host.address())
     }
 
-    fn request_survey(
-        &mut self,
-        KubernetesRollout { cluster, .. }: &KubernetesRollout,
-        node: &NodeHost,
-    ) {
-        let plan = self.plan;
-        let new = || SurveyRequest {
-            cluster: cluster.clone(),
-            selected: BTreeSet::new(),
-            expects_restarts: plan.is_part_of_restore
-                || plan.objects.iter().any(|object| object.is_unfinished),
-        };
-        let request = self.requests.entry(cluster.name.clone()).or_insert_with(new);
+    fn request_survey(&mut self, rollout: &KubernetesRollout, node: &NodeHost) {
+        let request = self.survey_request(rollout);
         // The state does not list the node of a lost host.
         request.cluster.add(node.clone());
         request.selected.insert(node.name.clone());
+    }
+
+    fn survey_request(&mut self, rollout: &KubernetesRollout) -> &mut SurveyRequest {
+        let plan = self.plan;
+        let new = || SurveyRequest {
+            cluster: rollout.cluster.clone(),
+            selected: BTreeSet::new(),
+            expects_restarts: plan.is_part_of_restore
+                || plan.objects.iter().any(|object| object.is_unfinished),
+            secret_files: Vec::new(),
+        };
+        self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
     }
 
     /// Orders and describes a change that has its gates and its rollback already, because its type

@@ -11,6 +11,7 @@ use quorate_engine::provider::machines::{
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Step};
 
+use super::secret_files::{self, SecretFiles};
 use super::turns::KubernetesRollout;
 use super::{RolloutPlanner, TurnKind, is_on, kind};
 use crate::attrs;
@@ -185,6 +186,9 @@ impl<'a> RolloutPlanner<'a> {
         if object.destroy.is_some() && !self.runs_static_pod_member(&node.host) {
             finish.push(stop_pods(&node.host));
         }
+        if object.destroy.is_some() && node.is_control_plane {
+            finish.extend(self.remove_secret_files(rollout, node));
+        }
         match object.apply {
             // An earlier run has drained the node, and given its name to the successor.
             _ if object.addr.deposed.is_some() => {
@@ -258,6 +262,7 @@ impl<'a> RolloutPlanner<'a> {
         let mut clusters = self.clusters.iter();
         let Some(rollout) = clusters.find(|rollout| rollout.cluster.name == name) else { return };
 
+        let was_control_plane = node.is_control_plane;
         // Nothing counts on its API server any more, so it leaves as a worker does.
         let node = &NodeHost { is_control_plane: false, ..node };
         let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
@@ -267,6 +272,9 @@ impl<'a> RolloutPlanner<'a> {
         let is_host_reused = current().any(|other| other.host.address() == node.host.address());
         if !is_host_reused && !self.runs_static_pod_member(&node.host) {
             finish.push(stop_pods(&node.host));
+        }
+        if !is_host_reused && was_control_plane {
+            finish.extend(self.remove_secret_files(rollout, node));
         }
         let is_name_reused = current().any(|other| other.name == node.name);
         // A restore stops Kubernetes, and must not wait for it.
@@ -282,6 +290,24 @@ impl<'a> RolloutPlanner<'a> {
             guards.around_removal(finish),
             self.removals_of_preparation(&node.host),
         );
+    }
+
+    /// Returns the steps that delete the [`SecretFiles`], once the components have stopped.
+    fn remove_secret_files(&mut self, rollout: &KubernetesRollout, node: &NodeHost) -> Vec<Step> {
+        let is_its_cluster = |object: &&ObjectChange<'_>| {
+            kind(object) == cluster::KIND
+                && Kubernetes::name_of(&object.addr.module) == rollout.cluster.name
+        };
+        let Some(cluster) = self.plan.objects.iter().find(is_its_cluster) else {
+            return Vec::new();
+        };
+        let files = SecretFiles::of(cluster);
+        let kept = rollout.survey.irreplaceable_files.get(&*node.host.address());
+        let kept = kept.cloned().unwrap_or_default();
+        self.result.warnings.extend(secret_files::kept_warning(node, &kept));
+        let steps = files.removals(&node.host, &kept);
+        self.survey_request(rollout).secret_files.push((node.host.clone(), files));
+        steps
     }
 
     /// Deletes a Node object. Its kubelet has stopped, and so cannot register it again.

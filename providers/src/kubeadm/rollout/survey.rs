@@ -81,6 +81,8 @@ pub struct NodeSurvey {
     names: BTreeMap<String, String>,
     /// All Node objects, by their own names.
     pub(crate) registered: BTreeMap<String, Scheduling>,
+    /// The files with secrets that the state lacks, by the address of a host that leaves.
+    pub(super) irreplaceable_files: BTreeMap<String, BTreeSet<String>>,
 }
 
 impl NodeSurvey {

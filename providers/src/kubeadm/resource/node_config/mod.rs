@@ -198,8 +198,8 @@ impl Resource for KubeadmNode {
         Ok(Realized { after, steps })
     }
 
-    /// `kubeadm_join` removes the node. The declared files stay, because its components run until
-    /// then.
+    /// `kubeadm_join` removes the node. Its components read the declared files until then, so
+    /// `rollout/secret_files.rs` deletes those that are secret.
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
     }
