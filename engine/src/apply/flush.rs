@@ -32,6 +32,23 @@ impl Coordinator<'_> {
         self.entries.extend(entries);
     }
 
+    /// Drops the record of each removed node whose name is declared again.
+    pub(super) fn record_declared_nodes(&mut self) {
+        for addr in &self.node_names.declared {
+            if self.state.state().removed_nodes.contains_key(addr) {
+                self.entries.push(Entry::Gone { addr: addr.clone() });
+            }
+        }
+    }
+
+    /// Records the nodes that a job has just removed.
+    pub(super) fn record_removed_nodes(&mut self, job: usize) {
+        let finished = self.schedule.graph.get(job);
+        for (_, addr) in self.node_names.removed.iter().filter(|(job, _)| job == finished) {
+            self.entries.push(Entry::NodeRemoved { addr: addr.clone(), time: self.run.env.now() });
+        }
+    }
+
     /// Writes pending entries to the journal and wakes the tasks waiting for them. Returns false if
     /// this or an earlier flush failed, in which case no job may start.
     pub(super) fn flush(&mut self) -> bool {

@@ -41,6 +41,7 @@ use crate::plan::{
     Action, Job, Plan, Planning, Safeguards, Schedule, Source, Summary, UnreachableHost,
 };
 use crate::provider::Env;
+use crate::provider::machines::NodeNames;
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::state::{Entry, LockedState, StoreError};
 use crate::value::Value;
@@ -138,7 +139,8 @@ pub async fn apply(
     Revalidated { planning, schedule }: Revalidated,
     state: &mut LockedState,
 ) -> Outcome {
-    let Planning { plan, tables, sources, clusters, assumed, lost_hosts, .. } = planning;
+    let Planning { plan, tables, sources, clusters, assumed, lost_hosts, node_names, .. } =
+        planning;
     state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
     let pending_dependencies = schedule.graph.dependency_counts();
@@ -152,6 +154,7 @@ pub async fn apply(
         schedule,
         clusters,
         assumed,
+        node_names,
         evaluator,
         pending_dependencies,
         ready,
@@ -175,6 +178,7 @@ pub async fn apply(
     }
     coordinator.move_objects();
     coordinator.record_lost_hosts(lost_hosts);
+    coordinator.record_declared_nodes();
     coordinator.drive().await;
     // The check records member IDs and revisions, which `finish` saves with everything else.
     coordinator.check_health().await;
@@ -202,6 +206,7 @@ struct Coordinator<'a> {
     clusters: Vec<Arc<ObservedCluster>>,
     /// The members of these clusters, as the plan saw them.
     assumed: BTreeMap<InstanceAddr, ObservedMember>,
+    node_names: NodeNames,
     schedule: Schedule,
     evaluator: Evaluator<'a>,
     state: &'a mut LockedState,

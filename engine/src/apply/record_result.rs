@@ -59,6 +59,7 @@ impl Coordinator<'_> {
         if action == Action::Delete {
             self.entries.extend(self.removed_ca(index).map(Entry::CaRemoved));
         }
+        self.record_removed_nodes(job);
         // The state has no entries for data sources.
         if action != Action::Read {
             let entry = match &value {

@@ -35,6 +35,15 @@ pub enum Entry {
     /// A CA is about to leave the state.
     #[serde(rename = "ca_removed")]
     CaRemoved(RemovedCa),
+    /// A node has left its cluster. [`Entry::Gone`] drops this record.
+    #[serde(rename = "node_removed")]
+    NodeRemoved {
+        /// The address of the record.
+        #[serde(rename = "address")]
+        addr: InstanceAddr,
+        /// The Unix time.
+        time: i64,
+    },
     /// A removed CA must never be trusted again.
     #[serde(rename = "ca_forgotten")]
     CaForgotten {

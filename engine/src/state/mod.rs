@@ -30,6 +30,7 @@ mod record;
 mod recovery;
 pub mod refactor;
 mod removed_cas;
+mod removed_nodes;
 mod replay;
 mod reseal;
 mod signing;
@@ -120,6 +121,10 @@ pub struct State {
     /// The CAs that applies have removed, without their keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_cas: Vec<RemovedCa>,
+    /// The Unix time at which each node was removed, by the address of its record:
+    /// `module.kubernetes.removed_node.this["w0"]`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub removed_nodes: BTreeMap<InstanceAddr, i64>,
     /// The objects in a bucket that `snapshot verify` has restored, oldest first. Like the history,
     /// they are no part of any object, so that no saved plan becomes stale.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -387,6 +392,9 @@ impl State {
             }
             Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
             Entry::CaRemoved(ca) => self.add_removed_ca(ca),
+            Entry::NodeRemoved { addr, time } => {
+                drop(self.removed_nodes.insert(addr.clone(), *time))
+            }
             Entry::CaForgotten { fingerprint } => self.forget_ca(fingerprint),
             Entry::Began { addr, object, work, deposes } => {
                 if let Some(key) = *deposes
@@ -416,6 +424,7 @@ impl State {
                     self.remove_clusters_without_members();
                 }
                 self.drop_cas_without_successor(addr);
+                self.drop_removed_nodes(addr);
             }
             Entry::Moved { from, to } => {
                 self.under_way.remove(to);
@@ -426,6 +435,7 @@ impl State {
                     self.objects.insert(to.clone(), object);
                 }
                 self.move_removed_cas(from, to);
+                self.move_removed_nodes(from, to);
             }
             Entry::HostLost { address, host } => self.add_lost_host(address, host),
             Entry::Outputs { outputs } => self.outputs = outputs.clone(),

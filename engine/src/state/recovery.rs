@@ -56,6 +56,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Converged
             | Entry::Issued(_)
             | Entry::CaRemoved(_)
+            | Entry::NodeRemoved { .. }
             | Entry::CaForgotten { .. }
             | Entry::Outputs { .. }
             | Entry::Machines { .. }
@@ -139,6 +140,7 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::Machines { .. }
         | Entry::Run(_)
         | Entry::CaRemoved(_)
+        | Entry::NodeRemoved { .. }
         | Entry::CaForgotten { .. }
         | Entry::Issued(_) => None,
     });

@@ -7,12 +7,12 @@ use quorate_providers::etcd_api::alarm::Alarm;
 
 use self::Severity::{Failure, Recommendation, Warning};
 use super::hashkv::Hashes;
-use super::member_checks::{self as member, Cause};
+use super::member_checks::Cause;
 use super::problem::Problem;
 use super::view::View;
 use super::{
     cluster_checks as cluster, host_checks as host, kubeadm_reset, kubernetes_checks as kubernetes,
-    node_checks, process_checks, quorum, recommendations, start_checks,
+    member_checks as member, node_checks, process_checks, quorum, recommendations, start_checks,
 };
 
 /// How a finding affects the exit status.
@@ -90,6 +90,14 @@ pub const CHECKS: &[Check] = &[
         meaning: "A [removed member](disaster-recovery.md#when-a-lost-host-returns) serves a \
                   second cluster.",
         run: |view| view.returned.iter().filter_map(host::former_member_serving).collect(),
+    },
+    Check {
+        name: "removed_node_returned",
+        severity: Failure,
+        in_plan: false,
+        meaning: "A kubelet has reported under the name of a \
+                  [removed node](compromised-worker.md#watch-for-its-return).",
+        run: node_checks::removed_node_returned,
     },
     Check {
         name: "permissions_missing",
@@ -490,6 +498,13 @@ pub const CHECKS: &[Check] = &[
         in_plan: true,
         meaning: "A run has drained a Node, and has not finished.",
         run: node_checks::node_left_cordoned,
+    },
+    Check {
+        name: "removed_node_restored",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A restore has brought back the Node object of a removed node.",
+        run: node_checks::removed_node_restored,
     },
     Check {
         name: "component_cannot_restart",

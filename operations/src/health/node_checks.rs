@@ -6,7 +6,7 @@
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_providers::kubeadm::observe::health::{NodePart, PartReadiness, PartVerdict};
-use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
+use quorate_providers::kubeadm::status::{Kubernetes, RemovedNode, ReportedNode};
 
 use super::problem::Problem;
 use super::view::View;
@@ -178,6 +178,40 @@ pub(super) fn node_left_cordoned(view: &View<'_>) -> Vec<Problem> {
         let help = "Unless that command still runs, run it again. To give it up, run `kubectl \
                     uncordon NODE` and `kubectl annotate node NODE quorate/cordoned-`.";
         Some(Problem::new("Kubernetes node is still cordoned", detail, help))
+    })
+}
+
+pub(super) fn removed_node_returned(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let nodes = cluster.returned_nodes();
+        let RemovedNode { name, addr, .. } = nodes.first()?;
+        let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+        let detail = format!(
+            "A kubelet has reported as {} since Quorate removed that node. It can get pods and \
+             their Secrets.",
+            first_of(&names)
+        );
+        let help = help!(
+            "Keep pods away with `kubectl taint node {name} quarantine:NoExecute`, and follow \
+             docs/compromised-worker.md. If it is a lost machine that is back, `{}` cleans it up.\n\
+             If you have joined it on purpose, run: {}",
+            Quorate::Apply.scope(Scope::AsWritten),
+            Quorate::StateRm.with(Argument::Address(addr.to_string()))
+        );
+        Some(Problem::new("Removed node is back", detail, help))
+    })
+}
+
+pub(super) fn removed_node_restored(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let names: Vec<&str> = cluster.restored_nodes().iter().map(|node| &*node.name).collect();
+        let help = format!("Run `kubectl delete node {}`.", names.join(" "));
+        let detail = format!(
+            "Kubernetes has a Node object for {} from before its removal, as after a restore. No \
+             kubelet has reported under that name since.",
+            first_of(&names)
+        );
+        (!names.is_empty()).then(|| Problem::new("Removed node has a Node object", detail, help))
     })
 }
 

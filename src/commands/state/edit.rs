@@ -108,7 +108,14 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "state rm", args.lock.lock_timeout)?;
     let mut found = Vec::new();
     for target in &args.addresses {
-        found.extend(matching(locked.state(), target, Target::contains_with_lost)?);
+        let state = locked.state();
+        let nodes: Vec<_> =
+            state.removed_nodes.keys().filter(|addr| target.contains(addr)).collect();
+        match matching(state, target, Target::contains_with_lost) {
+            Ok(objects) => found.extend(objects),
+            Err(error) if nodes.is_empty() => return Err(error.into()),
+            Err(_) => found.extend(nodes.into_iter().cloned()),
+        }
     }
     found.sort();
     found.dedup();

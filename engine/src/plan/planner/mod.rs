@@ -39,7 +39,7 @@ use crate::evaluation::{
     visible,
 };
 use crate::observed::Observed;
-use crate::provider::machines::{MachineTurn, Prerequisite, Protection};
+use crate::provider::machines::{MachineTurn, NodeNames, Prerequisite, Protection};
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::scope::HeldBack;
 use crate::scope::{Desired, Extent, Goal, PlanOptions, Targeting};
@@ -83,6 +83,8 @@ pub struct Planning {
     pub prerequisites: Vec<Prerequisite>,
     /// The jobs that disrupt machines, in the order that the provider prefers.
     pub machine_turns: Vec<MachineTurn>,
+    /// The names that the plan gives to nodes or takes from them.
+    pub node_names: NodeNames,
     /// What the provider needs to know about those machines.
     pub survey_request: Option<serde_json::Value>,
 }
@@ -419,6 +421,7 @@ impl<'a> Planner<'a> {
             lost_hosts,
             prerequisites: machines.prerequisites,
             machine_turns: machines.turns,
+            node_names: machines.node_names,
             survey_request: machines.survey_request,
         };
         if !machines.disruptions.is_empty() {

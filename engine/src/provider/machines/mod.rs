@@ -89,12 +89,24 @@ pub struct MachineRollout {
     pub protections: Vec<(Job, Protection)>,
     /// What each job does to machines.
     pub disruptions: Vec<(Job, Disruption)>,
+    /// What the state records about the names of nodes.
+    pub node_names: NodeNames,
     /// What the protections depend on, if anything. It is opaque to the engine.
     pub survey_request: Option<Json>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
     /// The changes that no order and no protection can make safe. They refuse the plan.
     pub errors: Vec<Diagnostic>,
+}
+
+/// The names that a plan gives to nodes or takes from them, each as the address of its record among
+/// the removed nodes of the state.
+#[derive(Clone, Debug, Default)]
+pub struct NodeNames {
+    /// The names that the configuration declares, which count as removed no longer.
+    pub declared: Vec<InstanceAddr>,
+    /// The names that count as removed once a job has succeeded.
+    pub removed: Vec<(Job, InstanceAddr)>,
 }
 
 /// A dependency that the configuration does not state, such as that of a node on its runtime.

@@ -2,6 +2,7 @@
 //! container runtime or a kubelet, upgrades, and removals of nodes.
 
 pub(crate) mod existing_nodes;
+mod node_names;
 mod package;
 mod preparation;
 mod removal;
@@ -85,6 +86,7 @@ impl Machines for RollingMachines {
         }
         planner.replace_remaining_packages();
         planner.describe_successors();
+        planner.record_node_names();
         planner.finish()
     }
 

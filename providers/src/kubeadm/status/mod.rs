@@ -3,6 +3,7 @@
 
 pub mod api_servers;
 mod outage;
+mod removed_nodes;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +32,8 @@ use crate::kubeadm::spec::version;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
+pub use self::removed_nodes::RemovedNode;
+
 /// A Kubernetes cluster: the nodes that the objects of one module list.
 #[derive(Clone, Debug)]
 pub struct Kubernetes {
@@ -46,6 +49,8 @@ pub struct Kubernetes {
     pub nodes: Vec<ReportedNode>,
     /// The names of the nodes that are declared to have no taints.
     pub untainted: Vec<String>,
+    /// The nodes that an apply has removed.
+    pub removed: Vec<RemovedNode>,
     /// The Node objects, including those that Quorate does not manage, or why they could not be
     /// listed. `None` if no API server answers. A worker alone sees only its own.
     pub objects: Option<Result<Vec<NodeObject>, String>>,
@@ -80,7 +85,12 @@ pub struct NodeReport {
 impl Kubernetes {
     /// Returns the clusters in the state, without directory hosts. No node has been queried yet.
     pub fn all(state: &State, registry: &Registry) -> Vec<Kubernetes> {
-        Kubernetes::among(&|kinds| state.objects_of(kinds, registry))
+        let mut clusters = Kubernetes::among(&|kinds| state.objects_of(kinds, registry));
+        for cluster in &mut clusters {
+            let Some(addr) = &cluster.addr else { continue };
+            cluster.removed = RemovedNode::all_in(&state.removed_nodes, &addr.module);
+        }
+        clusters
     }
 
     /// Like [`Kubernetes::all`], for a caller that has only the objects of the state.
@@ -126,6 +136,7 @@ impl Kubernetes {
             endpoints: Vec::new(),
             nodes: Vec::new(),
             untainted: Vec::new(),
+            removed: Vec::new(),
             objects: None,
         }
     }

@@ -33,6 +33,8 @@ pub struct NodeObject {
     pub version: Option<String>,
     /// When its kubelet last reported, by the clock of its host.
     pub(crate) heartbeat: Option<i64>,
+    /// When it was created, by the clock of an API server.
+    pub(crate) created: Option<i64>,
 }
 
 impl NodeObject {
@@ -66,6 +68,7 @@ impl NodeObject {
             is_cordoned_by_quorate: Scheduling::of(object).cordon == Some(Cordon::Quorate),
             version: version.map(|version| plain(version.trim_start_matches('v'))),
             heartbeat: unix_time(&ready["lastHeartbeatTime"]),
+            created: unix_time(&object["metadata"]["creationTimestamp"]),
         }
     }
 }
