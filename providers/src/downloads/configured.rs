@@ -24,6 +24,23 @@ pub struct ConfiguredVersion {
 }
 
 impl ConfiguredVersion {
+    /// Warns about checksums that come from a mirror without TLS. They come from the same server as
+    /// the binaries, so whoever can change the traffic chooses both.
+    pub(super) fn plain_http_warning(&self) -> Option<Diagnostic> {
+        let mirror = self.mirror.as_ref()?;
+        if !mirror.to_lowercase().starts_with("http://") {
+            return None;
+        }
+        let detail = format!(
+            "The checksums of {} {} come from a mirror with an http:// URL. Anyone on the network \
+             could have replaced them, along with the binaries.",
+            self.product, self.version
+        );
+        let help = "Compare them in quorate.lock with the official ones before you apply, or use \
+                    an https:// mirror.";
+        Some(Diagnostic::warning("Checksums were downloaded without TLS", detail).help(help))
+    }
+
     /// Returns the version of every release whose version and mirror are known and valid.
     pub fn find_all(mut inputs: Inputs) -> BTreeSet<ConfiguredVersion> {
         let found = Arc::new(Mutex::new(BTreeSet::new()));

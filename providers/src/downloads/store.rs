@@ -145,6 +145,7 @@ impl ReleaseStore {
             }
         }
         save_lock(&lock)?;
+        warnings.extend(version.plain_http_warning());
         (self.report)(DownloadEvent::Locked(&format!("{} {}", first.product, first.version)));
         Ok(warnings)
     }
