@@ -15,7 +15,10 @@ use crate::kube_formats::yaml::{self, without_nulls};
 
 /// The TTL of the token of `kubeadm init`, in case the run ends before it has deleted that.
 const TOKEN_TTL: &str = "15m0s";
-/// Where an API server mounts an encryption configuration that kubeadm did not know of.
+/// The directory of Quorate's own encryption configuration. It is mounted at the same path, because
+/// scanners such as kube-bench look for the value of the flag on the host.
+const OWN_ENCRYPTION_DIR: &str = "/etc/kubernetes/encryption";
+/// Where an API server mounts any other directory with that file, whose own path may be in use.
 const ENCRYPTION_MOUNT: &str = "/etc/kubernetes-encryption";
 /// The name of that volume.
 pub(crate) const ENCRYPTION_VOLUME: &str = "kubernetes-encryption";
@@ -113,7 +116,11 @@ impl Settings {
     /// documentation adds it only to their manifests, which kubeadm does not read.
     pub fn encrypt_with(&mut self, path: &str) {
         let (dir, file) = path.rsplit_once('/').unwrap_or_default();
-        let value = format!("{ENCRYPTION_MOUNT}/{file}");
+        let volumes =
+            self.cluster.get("apiServer").and_then(|server| server["extraVolumes"].as_array());
+        let is_taken = volumes.into_iter().flatten().any(|volume| volume["mountPath"] == dir);
+        let mount = if dir == OWN_ENCRYPTION_DIR && !is_taken { dir } else { ENCRYPTION_MOUNT };
+        let value = format!("{mount}/{file}");
         let has_map = self.has_flags_as_map();
         let Value::Object(server) = self.cluster.entry("apiServer").or_insert(json!({})) else {
             return;
@@ -127,7 +134,7 @@ impl Settings {
             volumes.push(json!({
                 "name": ENCRYPTION_VOLUME,
                 "hostPath": dir,
-                "mountPath": ENCRYPTION_MOUNT,
+                "mountPath": mount,
                 "readOnly": true,
             }));
         }
