@@ -33,6 +33,7 @@ mod unreached;
 mod value;
 mod value_diff;
 
+pub use access::kubernetes_access;
 pub use access::{Access, AccessKind, Effect};
 pub use control_plane::KubernetesSummary;
 pub use folded::is_folded;

@@ -10,8 +10,9 @@ use quorate_engine::state::State;
 use super::configuration::Files;
 use crate::process::context::{Context, Stop};
 use crate::process::interrupt::runtime;
-use crate::review::plan_counts;
+use crate::review::{kubernetes_access, plan_counts};
 use crate::run::session::Session;
+use crate::wording::text::clean;
 
 fn details_help() -> Help {
     help!(
@@ -61,6 +62,9 @@ pub fn run(context: &mut Context, written: Files, managed: Option<Files>) -> Res
     })?;
     let has_control_plane =
         first.objects.iter().any(|object| &*object.addr.block.kind == "kubeadm_node");
+    if has_control_plane {
+        show_taken_settings(context, &first)?;
+    }
     context.ui.line(format_args!("Plan: {}.", plan_counts(&first)))?;
     if first.changed_hosts().is_empty() {
         context.ui.line("No host was changed, and the first apply will not change any either.")?;
@@ -79,6 +83,20 @@ pub fn run(context: &mut Context, written: Files, managed: Option<Files>) -> Res
         preview_management(context, &first, managed)?;
     }
     Ok(context.ui.line("")?)
+}
+
+/// Lists the settings that affect security. They come from the cluster, where an attacker may have
+/// put them, and the first apply would give them to every later node.
+fn show_taken_settings(context: &mut Context, plan: &Plan) -> Result<(), Stop> {
+    let lines = kubernetes_access(plan);
+    if lines.is_empty() {
+        return Ok(());
+    }
+    context.ui.line("\nThese settings were taken from the cluster, and affect its security:")?;
+    for line in lines {
+        context.ui.line(format_args!("  {}", clean(&line)))?;
+    }
+    Ok(context.ui.line("Check that you know each of them before you commit the files.\n")?)
 }
 
 fn preview_management(context: &mut Context, first: &Plan, managed: Files) -> Result<(), Stop> {

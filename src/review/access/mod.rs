@@ -18,6 +18,7 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::Plan;
 use serde::Serialize;
 
+use super::node_changes::is_kubeadm;
 use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Comparison, previous};
@@ -151,6 +152,26 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
     }
     all.sort_by_key(|access| (access.effect, access.kind));
     all
+}
+
+/// Describes the settings of Kubernetes in a plan that are not known to be routine.
+pub fn kubernetes_access(plan: &Plan) -> Vec<String> {
+    let mut lines = Vec::new();
+    for comparison in Comparison::all(plan).iter().filter(|found| is_kubeadm(found.object)) {
+        for setting in comparison.settings.iter().filter(|setting| !is_routine(comparison, setting))
+        {
+            let sentences = sentences::of(plan, comparison, setting).into_iter();
+            lines.extend(sentences.map(|access| (access.description, host_of(comparison.object))));
+        }
+    }
+    let with_hosts = |(line, hosts): (String, Vec<Option<&str>>)| match hosts
+        .into_iter()
+        .collect::<Option<BTreeSet<&str>>>()
+    {
+        Some(hosts) => format!("{line} (on {})", Vec::from_iter(hosts).join(", ")),
+        None => line,
+    };
+    grouped(lines).into_iter().map(with_hosts).collect()
 }
 
 fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {

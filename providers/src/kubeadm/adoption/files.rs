@@ -17,13 +17,12 @@ use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::is_kubeadm_file;
 
 /// The kinds of configuration that have no field for a secret. They name other files for that.
-const PUBLIC_KINDS: [&str; 10] = [
+const PUBLIC_KINDS: [&str; 9] = [
     "AdmissionConfiguration",
     "AuthenticationConfiguration",
     "AuthorizationConfiguration",
     "Configuration",
     "EgressSelectorConfiguration",
-    "KubeSchedulerConfiguration",
     "PodSecurityConfiguration",
     "Policy",
     "TracingConfiguration",
@@ -62,7 +61,10 @@ impl AdoptedFile {
         let has_public_kind = PUBLIC_KINDS.iter().any(|kind| document["kind"] == *kind);
         // Only the first document was parsed, and a key can hide in a comment.
         let has_more = text.contains("\n---") || text.contains("PRIVATE KEY");
-        let is_public = (has_public_kind && !has_more) || has_only_certificates(&text);
+        // The scheduler once had a `Policy` too, whose extenders can embed a key.
+        let has_key_field = text.to_lowercase().contains("keydata");
+        let is_public =
+            (has_public_kind && !has_more && !has_key_field) || has_only_certificates(&text);
         if is_public { AdoptedFile::Public(text) } else { AdoptedFile::Captured }
     }
 
@@ -180,5 +182,13 @@ mod tests {
         let mut paths = files_named_in(text, "/in");
         paths.sort();
         assert_eq!(paths, ["/a/hook", "/in/limits.yaml"]);
+    }
+
+    #[test]
+    fn scheduler_configuration_is_never_copied_to_the_repository() {
+        for kind in ["KubeSchedulerConfiguration", "Policy"] {
+            let text = format!("kind: {kind}\nextenders:\n- tlsConfig: {{ keyData: LS0tLS1C }}\n");
+            assert_eq!(AdoptedFile::of(text), AdoptedFile::Captured);
+        }
     }
 }

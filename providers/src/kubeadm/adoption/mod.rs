@@ -89,8 +89,10 @@ pub async fn discover(
     check_keys(look, &nodes, &declared.captured_files).await.map_err(|why| vec![why])?;
 
     let of_workers = draft.of_workers().declared().map_err(|why| vec![why])?;
-    let (mut workers, unlisted_workers) = nodes::matching_workers(look, workers, &of_workers).await;
+    let (mut workers, mut unlisted_workers) =
+        nodes::matching_workers(look, workers, &of_workers).await;
     join_all(nodes.iter_mut().chain(&mut workers).map(|node| node.read_kubelet_flags(look))).await;
+    unlisted_workers.extend(nodes::take_misfits(&nodes, &mut workers));
     let mut inputs = nodes::inputs(&nodes, &workers);
     inputs.extend(draft.inputs());
     Ok(RunningControlPlane {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::input;
-use crate::kube_formats::node_marks::CONTROL_PLANE_LABEL;
+use crate::kube_formats::node_marks::has_role;
 use crate::kube_formats::taint::Taint;
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::paging;
@@ -78,7 +78,8 @@ impl Listed {
         Listed {
             name: metadata["name"].as_str().unwrap_or_default().escape_debug().to_string(),
             address: internal.and_then(|internal| internal["address"].as_str()?.parse().ok()),
-            is_control_plane: has(CONTROL_PLANE_LABEL).is_some(),
+            // A kubelet can set any annotation on its own Node, but not this label.
+            is_control_plane: has_role(object),
             owner: OWNERS.iter().find(|(key, _)| has(key).is_some()).map(|(_, owner)| *owner),
             taints: taints.filter_map(|taint| Taint::deserialize(taint).ok()).collect(),
         }
@@ -126,14 +127,19 @@ pub(crate) async fn list(
         }
         // On a host with several networks, the kubelet may report another address.
         let pod = get(format!("/api/v1/namespaces/kube-system/pods/{API_SERVER}-{}", node.name));
-        node.address = pod.await.ok().as_ref().and_then(advertised_address).or(node.address);
+        node.address =
+            pod.await.ok().and_then(|pod| advertised_address(&pod, &node.name)).or(node.address);
         nodes.push(node.adopt(host_at)?);
     }
     Ok((nodes, workers))
 }
 
-fn advertised_address(pod: &Reply) -> Option<IpAddr> {
+fn advertised_address(pod: &Reply, node: &str) -> Option<IpAddr> {
     let pod = object_in(pod)?;
+    // Any kubelet can create a mirror pod of that name, but only on its own node.
+    if pod["spec"]["nodeName"] != node {
+        return None;
+    }
     let endpoint: SocketAddr =
         pod["metadata"]["annotations"][ADDRESS_ANNOTATION].as_str()?.parse().ok()?;
     Some(endpoint.ip())
@@ -202,26 +208,46 @@ impl AdoptedNode {
 /// Returns the inputs `node_registration` and `cri_socket`, as far as they are needed.
 pub(crate) fn inputs(nodes: &[AdoptedNode], workers: &[AdoptedNode]) -> Vec<(&'static str, Value)> {
     let mut entries = BTreeMap::new();
-    for (role, of_role) in [("nodes", nodes), ("workers", workers)] {
-        let Some(first) = of_role.first() else { continue };
+    match nodes.first() {
         // An entry for the role also covers the nodes that join later.
-        if of_role.iter().all(|node| node.registration == first.registration) {
-            entries.insert(role, &first.registration);
-        } else {
-            entries.extend(of_role.iter().map(|node| (node.name.as_str(), &node.registration)));
+        Some(first) if nodes.iter().all(|node| node.registration == first.registration) => {
+            entries.insert("nodes", &first.registration);
         }
+        _ => entries.extend(nodes.iter().map(|node| (node.name.as_str(), &node.registration))),
     }
+    // What a worker reports must not reach the workers that join later.
+    entries.extend(workers.iter().map(|worker| (worker.name.as_str(), &worker.registration)));
     entries.retain(|_, registration| **registration != FoundRegistration::default());
     let mut inputs = Vec::new();
     if !entries.is_empty() {
         inputs.push(("node_registration", input(entries)));
     }
-    if let Some(socket) = nodes.first().and_then(|node| node.cri_socket.as_ref())
-        && nodes.iter().chain(workers).all(|node| node.cri_socket.as_ref() == Some(socket))
-    {
-        inputs.push(("cri_socket", input(socket)));
-    }
+    inputs.extend(common_socket(nodes).map(|socket| ("cri_socket", input(socket))));
     inputs
+}
+
+fn common_socket(nodes: &[AdoptedNode]) -> Option<&String> {
+    let socket = nodes.first()?.cri_socket.as_ref()?;
+    nodes.iter().all(|node| node.cri_socket.as_ref() == Some(socket)).then_some(socket)
+}
+
+/// Takes out the workers that the inputs cannot describe without changing those of other nodes, and
+/// says why each is left out.
+pub(crate) fn take_misfits(nodes: &[AdoptedNode], workers: &mut Vec<AdoptedNode>) -> Vec<String> {
+    let socket = common_socket(nodes);
+    let mut reasons = Vec::new();
+    workers.retain(|worker| {
+        let why = if ["nodes", "workers"].contains(&worker.name.as_str()) {
+            "in `node_registration`, its name stands for a role"
+        } else if socket.is_some() && worker.cri_socket.as_ref() != socket {
+            "its runtime has another socket than those of the control plane"
+        } else {
+            return true;
+        };
+        reasons.push(format!("{}: {why}", worker.name));
+        false
+    });
+    reasons
 }
 
 #[cfg(test)]
@@ -229,6 +255,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::kube_formats::node_marks::CONTROL_PLANE_LABEL;
 
     fn node(name: &str, label: &str, taints: &[&str]) -> FoundWorker {
         let taints = taints.iter().map(|key| json!({ "key": key, "effect": "NoSchedule" }));
@@ -250,6 +277,23 @@ mod tests {
         let workers = [node("b", "x", &["gpu"]).unwrap(), node("c", "x", &[]).unwrap()];
         let expected = json!({ "nodes": { "taints": [] }, "b": { "taints": ["gpu:NoSchedule"] } });
         assert_eq!(inputs(&untainted, &workers), [("node_registration", input(expected))]);
+    }
+
+    #[test]
+    fn only_worker_does_not_decide_the_flags_of_later_ones() {
+        let mut worker = node("w0", "x", &[]).unwrap();
+        worker.registration.kubelet_flags.insert("anonymous-auth".into(), "true".into());
+        let expected = json!({ "w0": { "kubelet_flags": { "anonymous-auth": "true" } } });
+        assert_eq!(inputs(&[], &[worker]), [("node_registration", input(expected))]);
+    }
+
+    #[test]
+    fn worker_cannot_take_the_role_of_a_control_plane_node() {
+        let object = json!({ "metadata": { "annotations": { CONTROL_PLANE_LABEL: "" } } });
+        assert!(!Listed::of(&object).is_control_plane);
+        let mut workers = vec![node("workers", "x", &[]).unwrap(), node("w0", "x", &[]).unwrap()];
+        assert_eq!(take_misfits(&[], &mut workers).len(), 1);
+        assert_eq!(workers[0].name, "w0");
     }
 
     #[test]
