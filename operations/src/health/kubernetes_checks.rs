@@ -133,7 +133,8 @@ fn remediation(cluster: &Kubernetes, node: &ReportedNode, certificate: &NodeCert
              Move that file to {name}, and run there:\n  \
              cat /root/kubelet.pem > {path}\n  \
              rm /root/kubelet.pem && systemctl restart kubelet",
-            name = node.name,
+            // Without a state, the name is the node's own word, and could be that of another node.
+            name = if cluster.addr.is_some() { &node.name } else { "NODE" },
             path = certificate.file.path,
         )
         .into(),

@@ -5,6 +5,9 @@ use quorate_engine::provider::Refusal;
 use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
 
+/// The longest version that is believed, with a vendor's suffix.
+const MAX_VERSION_LEN: usize = 64;
+
 /// Returns the version in an API server's manifest. In an image tag, kubeadm replaces `+` with `_`.
 pub(crate) fn version_in(manifest: &str) -> Option<String> {
     let (_, rest) = manifest.split_once("kube-apiserver:v")?;
@@ -22,7 +25,10 @@ pub(crate) fn release_of(version: &str) -> Result<KubernetesVersion, Refusal> {
 pub(crate) fn reported_version(text: &str) -> Option<String> {
     let version = text.trim().trim_start_matches('v');
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || ".+-".contains(letter);
-    (version.chars().all(is_plain) && release_of(version).is_ok()).then(|| version.to_owned())
+    if version.len() > MAX_VERSION_LEN || !version.chars().all(is_plain) {
+        return None;
+    }
+    release_of(version).is_ok().then(|| version.to_owned())
 }
 
 /// Returns true if `version` is known to be earlier than `other`.

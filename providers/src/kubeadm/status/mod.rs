@@ -24,7 +24,7 @@ use crate::kubeadm::observe::health::{
 use crate::kubeadm::resource::cluster::{self, ControlPlaneAttrs};
 use crate::kubeadm::resource::external_etcd::UsedEtcd;
 use crate::kubeadm::resource::join;
-use crate::kubeadm::spec::certificates::{self, NodeCertificate};
+use crate::kubeadm::spec::certificates::{self, NodeCertificate, Renewal};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
@@ -180,7 +180,7 @@ impl Kubernetes {
         let mut queries = Vec::new();
         for node in &mut self.nodes {
             if is_selected(&node.host) {
-                queries.push(node.query(first, patient, purpose));
+                queries.push(node.query(first, patient, purpose, self.is_managed));
             }
         }
         join_all(queries).await;
@@ -289,9 +289,38 @@ impl Kubernetes {
     }
 }
 
+impl NodeReport {
+    /// Drops all that a worker has no say in. Its name and its role are those of the state, and the
+    /// files of a control plane node prove nothing on a machine that can make them up.
+    fn restrict_to_worker(&mut self, name: &str) {
+        const OWN_PARTS: [NodePart; 4] =
+            [NodePart::Kubelet, NodePart::Endpoint, NodePart::Node, NodePart::Resources];
+        self.version = None;
+        self.certificates.retain(|certificate| certificate.file.renewal == Renewal::Kubelet);
+        let health = &mut self.health;
+        if health.name.is_some() {
+            health.name = Some(name.to_owned());
+        }
+        health.api_server = None;
+        health.parts.retain(|part, _| OWN_PARTS.contains(part));
+    }
+}
+
 impl ReportedNode {
-    async fn query(&mut self, first: &dyn Look, patient: &dyn Look, purpose: Purpose) {
+    async fn query(
+        &mut self,
+        first: &dyn Look,
+        patient: &dyn Look,
+        purpose: Purpose,
+        is_managed: bool,
+    ) {
         self.report = self.read(first, patient, purpose).await.map_err(|error| error.detail);
+        if let Ok(report) = &mut self.report
+            && is_managed
+            && !self.is_control_plane
+        {
+            report.restrict_to_worker(&self.name);
+        }
         // Without a state, nothing else names the node.
         if purpose == Purpose::OneNode {
             self.name = self.object_name().to_owned();

@@ -223,6 +223,8 @@ fn parse_etcd_line(line: &str) -> Option<Message> {
 /// Removes nested quotes and escapes, and shortens long text in the middle: the cause is last.
 pub(crate) fn plain(text: &str) -> String {
     let text: String = text.chars().filter(|c| !matches!(c, '\\' | '"')).collect();
+    // After a line break, a host's words would look like Quorate's own.
+    let text = text.replace(['\n', '\r'], " ");
     let mut text: Vec<char> = without_repeats(text.trim()).chars().collect();
     if text.len() > MAX_MESSAGE_LEN {
         text.splice(MAX_MESSAGE_LEN / 2..text.len() - MAX_MESSAGE_LEN / 2, "...".chars());

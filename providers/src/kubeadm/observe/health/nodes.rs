@@ -8,6 +8,7 @@ use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::drain::cordon::{Cordon, Scheduling};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::elements;
+use crate::kubeadm::spec::version::reported_version;
 use crate::kubelet::failure_log::plain;
 
 /// The reason code of the CRI. The API has no field for it, so the kubelet puts it in the message.
@@ -50,9 +51,11 @@ impl NodeObject {
         let readiness = match text(&ready["status"]).as_str() {
             "True" => PartReadiness::Ready,
             "" => PartReadiness::NotReady("its kubelet has never reported".to_owned()),
-            status => {
-                PartReadiness::NotReady(format!("its condition Ready is {status} ({message})"))
+            // The message is the kubelet's own, and so is quoted.
+            "Unknown" => {
+                PartReadiness::NotReady(format!("its condition Ready is Unknown (\"{message}\")"))
             }
+            _ => PartReadiness::NotReady(format!("its condition Ready is False (\"{message}\")")),
         };
         let pressure = PRESSURES.into_iter().find(|kind| condition(kind)["status"] == "True");
         let version = object["status"]["nodeInfo"]["kubeletVersion"].as_str();
@@ -66,7 +69,7 @@ impl NodeObject {
             }),
             is_cordoned: object["spec"]["unschedulable"] == true,
             is_cordoned_by_quorate: Scheduling::of(object).cordon == Some(Cordon::Quorate),
-            version: version.map(|version| plain(version.trim_start_matches('v'))),
+            version: version.and_then(reported_version),
             heartbeat: unix_time(&ready["lastHeartbeatTime"]),
             created: unix_time(&object["metadata"]["creationTimestamp"]),
         }

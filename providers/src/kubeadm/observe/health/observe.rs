@@ -28,6 +28,8 @@ use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::{
     ADMIN_CONF, DIR, INIT_CONFIG, KUBELET, KUBELET_CONF, KUBELET_CONFIG,
 };
+use crate::kubelet::failure_log::plain;
+use crate::rules::is_subdomain;
 use crate::tls::Certificate;
 
 /// A file that marks a control plane node, even while its manifests are moved away.
@@ -161,6 +163,8 @@ impl Observer {
         }
         let is_control_plane = is_marked || !pods.is_empty();
         let hostname = hostname.trim().to_lowercase();
+        let hostname =
+            if is_subdomain(&hostname) { hostname } else { caller.host.name.to_string() };
         let node_name = node_name(&certificate, kubelet_conf.as_ref());
         // The kubelet of a control plane node may use the local API server.
         let kubeconfig = if is_control_plane { admin_conf.as_ref() } else { None };
@@ -172,7 +176,7 @@ impl Observer {
             is_control_plane,
             node_name: node_name.unwrap_or_else(|| hostname.clone()),
             hostname,
-            endpoint: kubeconfig.and_then(Kubeconfig::server).map(str::to_owned),
+            endpoint: kubeconfig.and_then(Kubeconfig::server).map(plain),
             kubelet_settings: fields::of_yaml(&settings).unwrap_or_default(),
             pods,
         })
@@ -430,6 +434,10 @@ impl Observer {
         let name = format!("{}-{}", component.name(), self.node_name);
         let reply = self.get(route, &format!("/api/v1/namespaces/kube-system/pods/{name}")).await?;
         let pod = object_in(&reply).unwrap_or_default();
+        // Any kubelet can create a mirror pod of that name, but only on its own node.
+        if pod["spec"]["nodeName"].as_str().is_some_and(|node| node != self.node_name) {
+            return Ok(PartReadiness::Ready);
+        }
         let container =
             crate::kubeadm::api::response::elements(&pod["status"]["containerStatuses"])
                 .find(|container| container["name"] == component.name())
@@ -528,7 +536,8 @@ fn node_name(certificate: &Reply, kubeconfig: Option<&Kubeconfig>) -> Option<Str
         Certificate::from_pem(pem.as_str()?).ok()?.holder().ok()?.common_name
     };
     let users = [common_name(), kubeconfig.and_then(Kubeconfig::user).map(str::to_owned)];
-    users.iter().flatten().find_map(|user| user.strip_prefix("system:node:")).map(str::to_owned)
+    let mut names = users.iter().flatten().filter_map(|user| user.strip_prefix("system:node:"));
+    names.find(|name| is_subdomain(name)).map(str::to_owned)
 }
 
 /// Returns the fields of a component's manifest, with the settings of its election, and with its
