@@ -1,6 +1,7 @@
 //! Lists what a plan skips because of unreachable hosts or `-exclude`.
 
 use quorate_engine::addr::Mode;
+use quorate_engine::diag::ErrorKind;
 use quorate_engine::plan::{Exclusion, Plan, UnreachableHost};
 use quorate_providers::builtin_block::inputs_with_host;
 
@@ -18,8 +19,13 @@ pub fn unreached(plan: &Plan) -> Vec<Row> {
 /// Says what waits for each unreachable host, and which edit releases it.
 pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
     let mut lines = Vec::new();
-    for UnreachableHost { host, objects, held_back, .. } in hosts {
+    for UnreachableHost { host, objects, held_back, error } in hosts {
         let address = host.with_address();
+        if error.kind == Some(ErrorKind::WorkerLeftOut) {
+            lines.push(format!("{address} is left out, because its report would stop the plan."));
+            lines.extend(held_back.iter().cloned());
+            continue;
+        }
         lines.push(match objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {
             0 => format!("{address} is unreachable."),
             skipped => format!("{address} is unreachable: {} skipped.", count(skipped, "resource")),

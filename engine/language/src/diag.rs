@@ -51,6 +51,8 @@ pub enum ErrorKind {
     InconsistentData,
     /// Kubernetes does not work.
     KubernetesDown,
+    /// A plan skips a worker, because what that worker reports would have refused the plan.
+    WorkerLeftOut,
 }
 
 /// An error or warning for the user.

@@ -12,6 +12,7 @@ mod batch;
 mod begin;
 mod cluster_records;
 mod consistency;
+mod containment;
 mod finish_run;
 mod flush;
 mod health_check;
@@ -139,8 +140,17 @@ pub async fn apply(
     Revalidated { planning, schedule }: Revalidated,
     state: &mut LockedState,
 ) -> Outcome {
-    let Planning { plan, tables, sources, clusters, assumed, lost_hosts, node_names, .. } =
-        planning;
+    let Planning {
+        plan,
+        tables,
+        sources,
+        clusters,
+        assumed,
+        lost_hosts,
+        node_names,
+        contained,
+        ..
+    } = planning;
     state.note_plan(&plan);
     let evaluator = Evaluator::resume(run.inputs, run.config_graph, tables);
     let pending_dependencies = schedule.graph.dependency_counts();
@@ -159,6 +169,8 @@ pub async fn apply(
         pending_dependencies,
         ready,
         blocked: vec![false; job_count],
+        contained,
+        passed_over: vec![false; job_count],
         running: JoinSet::new(),
         in_flight: BTreeMap::new(),
         previous: BTreeMap::new(),
@@ -216,6 +228,10 @@ struct Coordinator<'a> {
     ready: VecDeque<usize>,
     /// For each job, true if it will never start because a dependency has failed.
     blocked: Vec<bool>,
+    /// See [`Planning::contained`].
+    contained: Vec<Job>,
+    /// For each job, true if it is skipped after such a failure, and its dependents are not.
+    passed_over: Vec<bool>,
     running: JoinSet<Done>,
     /// The changes in progress, by index.
     in_flight: BTreeMap<usize, InFlight>,
@@ -297,7 +313,7 @@ impl Coordinator<'_> {
             let object = &self.plan.objects[index];
             let is_no_op = object.change.action() == Action::NoOp;
             // An import must be recorded even if it changes nothing.
-            if is_no_op && object.importing.is_none() {
+            if self.passed_over[job] || is_no_op && object.importing.is_none() {
                 self.release(job);
                 continue;
             }

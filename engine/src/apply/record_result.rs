@@ -149,7 +149,11 @@ impl Coordinator<'_> {
         let event = Event::Failed { addr: addr.clone(), action, diagnostic: diagnostic.clone() };
         self.run.events.emit(event);
         self.outcome.failed.push((addr.clone(), diagnostic));
-        self.skip_dependents(job, &addr);
+        if self.is_contained(job) {
+            self.contain_failure(job, &addr);
+        } else {
+            self.skip_dependents(job, &addr);
+        }
     }
 
     /// Blocks every job that depends on a failed one, even indirectly, and reports each skipped
@@ -158,21 +162,28 @@ impl Coordinator<'_> {
         let failed_index = self.index_of(failed_job);
         let mut queue = vec![failed_job];
         while let Some(job) = queue.pop() {
-            for dependent in self.schedule.graph.dependents(job) {
+            let dependents: Vec<usize> = self.schedule.graph.dependents(job).collect();
+            for dependent in dependents {
                 if self.blocked[dependent] {
                     continue;
                 }
                 self.blocked[dependent] = true;
                 queue.push(dependent);
-                let Some(index) = self.index_of(dependent) else { continue };
                 // A replacement whose first phase failed is already reported as failed.
-                if failed_index == Some(index) || !self.is_skipped_change(dependent, index) {
-                    continue;
+                if self.index_of(dependent) != failed_index && !self.passed_over[dependent] {
+                    self.report_skipped(dependent, because);
                 }
-                let addr = self.job_addr(dependent, index);
-                self.outcome.skipped.push((addr.clone(), Some(because.clone())));
-                self.run.events.emit(Event::Skipped { addr, because: Some(because.clone()) });
             }
+        }
+    }
+
+    /// Reports a job that will never start, if it has a change.
+    pub(super) fn report_skipped(&mut self, job: usize, because: &InstanceAddr) {
+        let Some(index) = self.index_of(job) else { return };
+        if self.is_skipped_change(job, index) {
+            let addr = self.job_addr(job, index);
+            self.outcome.skipped.push((addr.clone(), Some(because.clone())));
+            self.run.events.emit(Event::Skipped { addr, because: Some(because.clone()) });
         }
     }
 

@@ -23,7 +23,9 @@ use crate::plan::{
 };
 use crate::preflight::host_requirements::check_restarts;
 use crate::preflight::{files_in_use, shared_files};
+use crate::prepare::workers::is_error_of;
 use crate::provider::Registry;
+use crate::provider::machines::Worker;
 use crate::quorum::{ObservedMember, ProbeResult, change_since};
 use crate::state::{LockedState, State};
 use crate::value::Text;
@@ -92,7 +94,8 @@ pub async fn revalidate(
     }
     // The state lock does not keep out a run with another copy of the state, which could undo any
     // of the checks below.
-    let hosts = hosts_to_lock(plan, state.state(), registry);
+    let workers = state.state().workers(registry);
+    let hosts = hosts_to_lock(plan, state.state(), registry, &workers);
     run.world.lock(&hosts, state.holder()).await.map_err(|mut error| {
         error.detail.push_str(" Nothing was changed.");
         Rejection::Blocked(error.diagnostic().into(), Vec::new())
@@ -115,7 +118,10 @@ pub async fn revalidate(
     errors.extend_with(shared.refusal);
     // The plan has shown the warnings.
     for error in unstartable.into_iter().filter(|found| found.severity == Severity::Error) {
-        errors.push(error);
+        // A worker must not block the plan. Its own job repeats the check before it stops anything.
+        if !workers.iter().any(|worker| is_error_of(worker, &error, state.state())) {
+            errors.push(error);
+        }
     }
     // These errors take precedence over a stale plan, which only advises planning again.
     let mut errors = errors.iter().cloned();
@@ -209,13 +215,15 @@ fn stale_plan_error(detail: String) -> Diagnostic {
 }
 
 /// Returns all hosts in the state or the plan, because a `-target` plan omits some hosts.
-fn hosts_to_lock(plan: &Plan, state: &State, registry: &Registry) -> Vec<Host> {
+fn hosts_to_lock(plan: &Plan, state: &State, registry: &Registry, workers: &[Worker]) -> Vec<Host> {
     let current = plan.objects.iter().filter(|object| !object.addr.is_on_lost_host());
     let planned = current.filter_map(host_of);
     // Several connections to one machine have the same name. The newest one is used.
     let hosts: BTreeMap<Text, Host> =
         state.hosts(registry).chain(planned).map(|host| (host.name.clone(), host)).collect();
     let mut hosts: Vec<Host> = hosts.into_values().collect();
+    // A worker could claim to be locked forever. Two runs still meet on the other hosts.
+    hosts.retain(|host| workers.iter().all(|worker| worker.host.address() != host.address()));
     // A lost host may have the name of its replacement.
     for (_, returned) in returned_hosts(plan) {
         if hosts.iter().all(|host| host.address() != returned.address()) {

@@ -6,7 +6,9 @@
 //! node's pods, which would take a request for each node of the cluster otherwise.
 
 pub mod offline;
+pub(crate) mod workers;
 
+use self::workers::{WithoutWorkers, refuse_borrowed_ids};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
@@ -15,7 +17,7 @@ use crate::observed::Observed;
 use crate::plan::{Planning, make};
 use crate::preflight::host_requirements::{check_restarts, find_earlier_data, preflight};
 use crate::preflight::{files_in_use, shared_files};
-use crate::scope::PlanOptions;
+use crate::scope::{Goal, PlanOptions};
 use crate::state::State;
 
 /// Observes the hosts and creates a plan.
@@ -30,7 +32,34 @@ pub async fn prepare(
     context: ObserveContext<'_>,
     diagnostics: &mut Diagnostics,
 ) -> Result<(Planning, Observed), Reported> {
+    let earlier_diagnostics = diagnostics.clone();
+    let mut look = WithoutWorkers::new(context.look);
+    loop {
+        let context = ObserveContext { look: &look, ..context };
+        let prepared = observe_and_plan(inputs, config_graph, state, options, context, diagnostics);
+        let prepared = prepared.await;
+        // `destroy` would take such a worker for lost, and leave its files behind.
+        if prepared.is_ok() || options.goal == Goal::Destroy {
+            return prepared;
+        }
+        if !look.leave_out(inputs, config_graph, state, diagnostics) {
+            return prepared;
+        }
+        *diagnostics = earlier_diagnostics.clone();
+    }
+}
+
+async fn observe_and_plan(
+    inputs: &Inputs,
+    config_graph: &ConfigGraph,
+    state: &State,
+    options: &PlanOptions,
+    context: ObserveContext<'_>,
+    diagnostics: &mut Diagnostics,
+) -> Result<(Planning, Observed), Reported> {
     let mut observed = observe(inputs, config_graph, state, options, context, diagnostics).await?;
+    refuse_borrowed_ids(inputs, state, &observed, diagnostics);
+    diagnostics.reported()?;
     let earlier_diagnostics = diagnostics.clone();
     let planning = loop {
         let planning = make(inputs, config_graph, state, &observed, options, diagnostics);

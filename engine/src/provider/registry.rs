@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::host_checks::Checks;
-use super::machines::Machines;
+use super::host_checks::{Checks, StoredObjects};
+use super::machines::{Machines, Worker};
 use super::membership::Membership;
 use super::scheduled_plan::{Safeguarder, Verifier};
 use super::schema::Schema;
@@ -25,6 +25,11 @@ pub struct Registry {
 }
 
 impl Registry {
+    /// Returns the workers among some objects.
+    pub fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker> {
+        self.machines.as_ref().map(|machines| machines.workers(objects)).unwrap_or_default()
+    }
+
     /// Adds a resource type.
     pub fn resource(&mut self, resource: Arc<dyn Resource>) -> &mut Self {
         self.resources.insert(resource.schema().kind, resource);

@@ -44,6 +44,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::digest::sha256_hex;
 use crate::provider::host_checks::ClusterObject;
+use crate::provider::machines::Worker;
 use crate::provider::schema::Schema;
 use crate::provider::sensitive::is_derived;
 use crate::provider::{IssuedCertificate, Registry, RemovedCa, Seen as Observation};
@@ -342,6 +343,11 @@ impl State {
         })
     }
 
+    /// Returns the workers.
+    pub fn workers(&self, registry: &Registry) -> Vec<Worker> {
+        registry.workers(&|kinds| self.objects_of(kinds, registry))
+    }
+
     /// Returns the members, and the objects that describe their clusters.
     pub fn cluster_objects(&self, registry: &Registry) -> Vec<ClusterObject> {
         let mut objects = Vec::new();
@@ -393,7 +399,7 @@ impl State {
             Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
             Entry::CaRemoved(ca) => self.add_removed_ca(ca),
             Entry::NodeRemoved { addr, time } => {
-                drop(self.removed_nodes.insert(addr.clone(), *time))
+                self.removed_nodes.insert(addr.clone(), *time);
             }
             Entry::CaForgotten { fingerprint } => self.forget_ca(fingerprint),
             Entry::Began { addr, object, work, deposes } => {

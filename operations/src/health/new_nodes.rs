@@ -4,7 +4,6 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, join_all};
-use quorate_providers::attrs;
 use quorate_providers::etcd::runner;
 use quorate_providers::etcd::spec::member::{Inputs, Lifecycle};
 use quorate_providers::etcd::spec::version::{EtcdRelease, release_in};
@@ -12,8 +11,9 @@ use quorate_providers::etcd::topology::clients::is_member;
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
 use quorate_providers::kube_formats::version::KubernetesVersion;
-use quorate_providers::kubeadm;
+use quorate_providers::kubeadm::resource::join::is_worker;
 use quorate_providers::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided};
+use quorate_providers::{attrs, kubeadm};
 
 const COMPACTION: &str = "auto-compaction-retention";
 
@@ -53,7 +53,9 @@ pub(super) async fn errors(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Dia
                     && &*other.addr.block.kind == kubeadm::CLUSTER
             };
             let Some(cluster) = objects.iter().find(is_its_cluster) else { continue };
-            checks.push(check(look, cluster, node, host, objects));
+            // With its own address, a worker that joins again is left out, and blocks nothing else.
+            let subject = if is_worker(object.after) { object } else { cluster };
+            checks.push(check(look, [cluster, subject], node, host, objects));
         }
     }
     let mut found = Vec::new();
@@ -68,7 +70,7 @@ pub(super) async fn errors(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Dia
 
 async fn check(
     look: &dyn Look,
-    cluster: &Proposed<'_>,
+    [cluster, subject]: [&Proposed<'_>; 2],
     node: NewNode,
     host: &Host,
     objects: &[Proposed<'_>],
@@ -83,7 +85,7 @@ async fn check(
         errors.extend(outdated_etcd(look, kubeadm, &members_of(cluster.after, objects)).await);
     }
     // The address tells `restore` that `-etcd-only` avoids these errors.
-    errors.into_iter().map(|error| error.about(cluster.addr.to_string())).collect()
+    errors.into_iter().map(|error| error.about(subject.addr.to_string())).collect()
 }
 
 /// Returns the members that serve the `endpoints` of an object.

@@ -137,7 +137,7 @@ async fn ask_gate(
     found.detail.push_str("\nNothing was changed.");
     *found.help.get_or_insert_default() +=
         help!("\nTo apply other changes first, leave out the host with `-exclude`.");
-    Some(found)
+    Some(found.about(owner.addr.to_string()))
 }
 
 fn may_repair_etcd(object: &Proposed<'_>) -> bool {

@@ -89,7 +89,11 @@ impl Plan {
         let world = runner.world;
         let state = runner.state.state();
         // A reboot clears the lock in /run. The transport takes it again when it reconnects.
-        let hosts: BTreeSet<Host> = state.hosts(registry).collect();
+        let mut hosts: BTreeSet<Host> = state.hosts(registry).collect();
+        // As in an apply, a worker must not be able to block the run by claiming to be locked.
+        for worker in state.workers(registry) {
+            hosts.remove(&worker.host);
+        }
         let hosts: Vec<Host> = hosts.into_iter().collect();
         world.lock(&hosts, runner.state.holder()).await.map_err(Halt::World)?;
         let probe = || plan::probe_members(world, state, registry);

@@ -42,5 +42,7 @@ pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;
 pub use self::resource::node_config::versions::upgrades_components;
 pub use self::rollout::RollingMachines;
+pub use self::safety::verify;
+pub use self::spec::paths::API_SERVER;
 pub(crate) use self::spec::paths::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};
 pub use self::turn::manifest_edit::ManifestEdit;

@@ -92,7 +92,7 @@ async fn plan_refuses_to_stop_a_program_that_could_not_start_again() {
         (1, StartRequirement::RuntimeRuns),
         (2, StartRequirement::OnlyManifest { manifest: manifest(), pod: "kube-apiserver".into() }),
         (2, StartRequirement::Images { manifest: Some(manifest()) }),
-        (3, StartRequirement::KubeletStarts(manifest())),
+        (2, StartRequirement::KubeletStarts(manifest())),
     ] {
         let cluster = Cluster::new().await;
         obstruct(&cluster.hosts[host], requirement);
@@ -161,12 +161,20 @@ async fn plan_restarts_an_outdated_process_only_for_what_is_declared() {
     }
 }
 
+/// Applies [`AUDIT`], and returns why the worker did not get it.
+async fn why_worker_is_left_out(cluster: &Cluster) -> String {
+    let (_, outcome) = cluster.try_apply(&config(AUDIT), Goal::Converge).await;
+    let [left_out] = &outcome.unreached[..] else { panic!("{outcome:?}") };
+    assert_eq!(cluster.restarted(3), [""; 0]);
+    left_out.error.detail.clone()
+}
+
 #[tokio::test(start_paused = true)]
 async fn overridden_kubelet_setting_is_refused_when_it_changes_and_named_afterward() {
     let cluster = Cluster::new().await;
     let worker = &cluster.hosts[3];
     withhold(worker, KubeletWouldHave(max_pods()));
-    assert_contains(&cluster.refusal(&config(AUDIT)).await, "The kubelet on worker0 ignores");
+    assert_contains(&why_worker_is_left_out(&cluster).await, "The kubelet on worker0 ignores");
 
     worker.world().unmet.clear();
     cluster.converge(&config(AUDIT)).await;

@@ -48,5 +48,20 @@ pub(crate) fn relevant_hosts(
     let in_modules = plan.objects.iter().filter(|object| modules.contains(&object.addr.module));
     let asks =
         in_modules.filter_map(|object| Some(registry.look(&object.addr, object.change.after()?)));
-    asks.flatten().map(|ask| ask.host).collect()
+    let mut hosts: BTreeSet<Host> = asks.flatten().map(|ask| ask.host).collect();
+    if hosts.is_empty() {
+        return hosts;
+    }
+    // No worker checks these certificates, and one that lies about its clock must block no renewal.
+    let planned = |kinds: &[&str]| {
+        let objects =
+            plan.objects.iter().filter(|object| kinds.contains(&&*object.addr.block.kind));
+        objects
+            .filter_map(|object| Some((object.addr.clone(), object.change.after()?.clone())))
+            .collect()
+    };
+    for worker in registry.workers(&planned) {
+        hosts.remove(&worker.host);
+    }
+    hosts
 }

@@ -41,8 +41,7 @@ use crate::evaluation::{
 use crate::observed::Observed;
 use crate::provider::machines::{MachineTurn, NodeNames, Prerequisite, Protection};
 use crate::quorum::{ObservedCluster, ObservedMember};
-use crate::scope::HeldBack;
-use crate::scope::{Desired, Extent, Goal, PlanOptions, Targeting};
+use crate::scope::{Desired, Extent, Goal, HeldBack, PlanOptions, Targeting};
 use crate::state::lost_objects::DecodedHost;
 use crate::state::refactor::Prior;
 use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
@@ -83,6 +82,8 @@ pub struct Planning {
     pub prerequisites: Vec<Prerequisite>,
     /// The jobs that disrupt machines, in the order that the provider prefers.
     pub machine_turns: Vec<MachineTurn>,
+    /// See [`crate::provider::machines::MachineRollout::contained`].
+    pub contained: Vec<super::Job>,
     /// The names that the plan gives to nodes or takes from them.
     pub node_names: NodeNames,
     /// What the provider needs to know about those machines.
@@ -421,6 +422,7 @@ impl<'a> Planner<'a> {
             lost_hosts,
             prerequisites: machines.prerequisites,
             machine_turns: machines.turns,
+            contained: machines.contained,
             node_names: machines.node_names,
             survey_request: machines.survey_request,
         };

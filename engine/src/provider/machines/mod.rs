@@ -27,6 +27,10 @@ pub trait Machines: Send + Sync {
     /// Finds the changes that disrupt a machine, and protects them. Must be a pure function.
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout;
 
+    /// Returns the workers among some objects. They run other people's code, so what one of them
+    /// reports must affect no other machine.
+    fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker>;
+
     /// Answers [`MachineRollout::survey_request`].
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json;
 
@@ -36,6 +40,17 @@ pub trait Machines: Send + Sync {
 
     /// Evaluates a wait that a [`Protection`] added. Returns `None` for other steps.
     fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus>;
+}
+
+/// A machine that is a Kubernetes worker, and neither a member nor a control plane node.
+#[derive(Clone, Debug)]
+pub struct Worker {
+    /// The object that joins it to its cluster.
+    pub addr: InstanceAddr,
+    /// The name of its node.
+    pub name: String,
+    /// Its host.
+    pub host: Host,
 }
 
 /// A plan whose objects are all planned.
@@ -89,6 +104,9 @@ pub struct MachineRollout {
     pub protections: Vec<(Job, Protection)>,
     /// What each job does to machines.
     pub disruptions: Vec<(Job, Disruption)>,
+    /// The jobs whose failure says something about their worker, and nothing about the change. It
+    /// stops only the jobs on the same host, as if the plan had excluded that.
+    pub contained: Vec<Job>,
     /// What the state records about the names of nodes.
     pub node_names: NodeNames,
     /// What the protections depend on, if anything. It is opaque to the engine.

@@ -3,6 +3,6 @@
 
 pub mod cluster;
 pub(crate) mod external_etcd;
-pub(crate) mod join;
+pub mod join;
 pub(crate) mod node_config;
 pub mod readiness;

@@ -12,12 +12,14 @@ mod service;
 pub mod survey;
 pub mod turns;
 mod upgrade;
+mod workers;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::plan::Job;
 use quorate_engine::provider::WaitStatus;
+use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
-    MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges,
+    MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges, Worker,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
@@ -28,6 +30,7 @@ use self::existing_nodes::{ExistingNodes, Transition};
 use self::secret_files::SecretFiles;
 use self::survey::{NodeSurvey, Nodes};
 use self::turns::KubernetesRollout;
+use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
@@ -62,6 +65,7 @@ impl Machines for RollingMachines {
             clusters: &clusters,
             existing: &existing,
             static_pod_hosts: static_pod_hosts(plan),
+            workers: Workers::of(plan.stored),
             turns: Vec::new(),
             requests: BTreeMap::new(),
             result: MachineRollout::default(),
@@ -88,6 +92,10 @@ impl Machines for RollingMachines {
         planner.describe_successors();
         planner.record_node_names();
         planner.finish()
+    }
+
+    fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker> {
+        workers::among(objects)
     }
 
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
@@ -129,7 +137,7 @@ enum TurnKind {
     EtcdSettings,
     /// A [`Precedence`], as [`quorate_engine::provider::Planned::rollout_rank`] has it.
     Settings(u8),
-    /// A worker can ask for this repair, and must not hold up a renewal by letting it fail.
+    /// A node gets its Node object back with the settings that it should have.
     Registration,
     /// The new release may need the new runtime.
     Upgrade,
@@ -143,6 +151,7 @@ struct RolloutPlanner<'a> {
     existing: &'a ExistingNodes,
     /// The hosts whose kubelet runs an etcd member.
     static_pod_hosts: Vec<Host>,
+    workers: Workers,
     turns: Vec<(TurnKind, MachineTurn)>,
     /// By the name of the cluster.
     requests: BTreeMap<String, SurveyRequest>,
@@ -260,6 +269,7 @@ impl<'a> RolloutPlanner<'a> {
         let lost_programs = self.check_required_programs();
         self.result.errors.extend(lost_programs);
         self.result.prerequisites = preparation::prerequisites(self.plan);
+        self.result.contained = self.contained_jobs();
         self.turns.sort_by_key(|(rank, _)| *rank);
         self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
         if !self.requests.is_empty() {

@@ -19,7 +19,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of};
+use super::{RolloutPlanner, TurnKind, is_on, kind, removal, rollout_of};
 use crate::host::{files, unit};
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -124,7 +124,9 @@ impl<'a> RolloutPlanner<'a> {
         {
             return self.result.warnings.push(postponed(&why));
         }
+        self.defer_workers_under_repair(&mut nodes);
         let advice = advice(&nodes);
+        let has_begun = nodes.iter().any(|node| node.upgrade.versions.has_begun(&node.upgrade.to));
         nodes.retain(UpgradingNode::needs_upgrade);
         // Each turn waits until its node works, so the later ones can count on it.
         let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
@@ -138,14 +140,17 @@ impl<'a> RolloutPlanner<'a> {
         let Some(&first_job) = jobs.first() else { return };
         self.turns.extend(jobs.into_iter().map(|job| (TurnKind::Upgrade, MachineTurn::of(job))));
 
-        let is_unstaged =
-            |node: &&UpgradingNode<'_>| node.has_old_components() || !node.machine.is_control_plane;
+        // A worker that cannot get the images stops an upgrade that has not begun, and no other.
+        let is_unstaged = |node: &&UpgradingNode<'_>| {
+            node.has_old_components() || (!node.machine.is_control_plane && !has_begun)
+        };
         let mut before: Vec<Step> =
             nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
         before.extend(self.upgrade_components(rollout, &nodes, first_job));
         for node in &nodes {
             self.request_survey(rollout, node.machine);
-            self.upgrade_kubelet(rollout, node);
+            let is_staged = node.machine.is_control_plane || !has_begun;
+            self.upgrade_kubelet(rollout, node, is_staged);
         }
         // The last protection of a job is the outermost.
         let protection = Protection { before, advice: Some(advice), ..Protection::default() };
@@ -192,6 +197,22 @@ impl<'a> RolloutPlanner<'a> {
         Ok(nodes)
     }
 
+    /// Leaves out the workers that this plan repairs, with steps for the version that they have.
+    fn defer_workers_under_repair(&mut self, nodes: &mut Vec<UpgradingNode<'_>>) {
+        let is_repaired = |node: &mut UpgradingNode<'_>| {
+            let mut own = self.plan.objects.iter().filter(|object| {
+                kind(object).starts_with("kubeadm_")
+                    && object.after.is_some_and(|after| is_on(after, &node.machine.host))
+            });
+            node.needs_upgrade() && own.any(changes_hosts)
+        };
+        let deferred: Vec<_> = nodes.extract_if(.., is_repaired).collect();
+        if !deferred.is_empty() {
+            let names: Vec<&str> = deferred.iter().map(|node| node.machine.name.as_str()).collect();
+            self.result.warnings.push(repaired_first(&names.join(", ")));
+        }
+    }
+
     /// Says which control plane node cannot take part. It would come back with an API server that
     /// is older than the kubelets, and the cluster has one API server less to spare.
     fn missing_node(&self, cluster: &Value, nodes: &[UpgradingNode<'_>]) -> Option<String> {
@@ -219,7 +240,8 @@ impl<'a> RolloutPlanner<'a> {
             }
             let is_of_cluster =
                 object.addr.module == cluster.addr.module && kind(object).starts_with("kubeadm_");
-            is_of_cluster && changes_hosts(object)
+            // A worker can ask for a repair in every plan, and so must postpone only itself.
+            is_of_cluster && changes_hosts(object) && !self.workers.is_repair(object)
         };
         let first = self.plan.objects.iter().find(comes_first)?;
         Some(format!("the change of {} comes first", first.addr))
@@ -257,7 +279,12 @@ impl<'a> RolloutPlanner<'a> {
         steps
     }
 
-    fn upgrade_kubelet(&mut self, rollout: &KubernetesRollout, node: &UpgradingNode<'_>) {
+    fn upgrade_kubelet(
+        &mut self,
+        rollout: &KubernetesRollout,
+        node: &UpgradingNode<'_>,
+        is_staged: bool,
+    ) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
         let Some(from) = &versions.kubelet else { return };
@@ -265,8 +292,11 @@ impl<'a> RolloutPlanner<'a> {
             return;
         }
         let turn = node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished);
-        let protection =
+        let mut protection =
             Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
+        if !is_staged {
+            protection.before.splice(..0, node.upgrade.stage());
+        }
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, turn.disruption));
     }
@@ -489,6 +519,12 @@ fn postponed(why: &str) -> Diagnostic {
         Quorate::Apply.scope(Scope::AsWritten)
     );
     Diagnostic::warning("Kubernetes upgrade is postponed", detail).help(help)
+}
+
+fn repaired_first(names: &str) -> Diagnostic {
+    let detail = format!("This plan repairs {names}, whose kubelet keeps its version for now.");
+    let help = help!("To upgrade it, run `{}` again.", Quorate::Apply.scope(Scope::AsWritten));
+    Diagnostic::warning("Upgrade of a worker is postponed", detail).help(help)
 }
 
 fn renewal_warning() -> Diagnostic {

@@ -18,7 +18,8 @@ pub(crate) const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
 /// The configuration of `kubeadm init`. It exists until that command has succeeded.
 pub(crate) const INIT_CONFIG: &str = "/etc/kubernetes/quorate-init.yaml";
 
-pub(crate) const API_SERVER: &str = "kube-apiserver";
+/// The name of the API server, as a program and as a static pod.
+pub const API_SERVER: &str = "kube-apiserver";
 
 /// The path of the API server's manifest.
 pub(crate) const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";

@@ -1,7 +1,6 @@
 //! The address, the taints and the kubelet flags of nodes.
 
 use quorate_engine::world::{EffectRequirement, Requirement};
-use quorate_transport::fake::HostFault;
 use serde_json::json;
 
 use super::{Cluster, NONE, assert_fails, descriptions, without};
@@ -118,9 +117,6 @@ async fn nodes_are_registered_again_one_at_a_time() {
     }
     let order = descriptions(&cluster.bench.plan(&without(&[])).await.disruptions);
     assert_eq!(order, ["worker0 restarts kubelet", "worker1 restarts kubelet"]);
-    cluster.host("worker0").fault(0, HostFault::Fail);
-    cluster.apply(&without(&[])).await.unwrap_err();
-    assert_eq!(cluster.host("worker1").world().done, []);
 }
 
 #[tokio::test(start_paused = true)]

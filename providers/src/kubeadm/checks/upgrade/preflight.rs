@@ -57,6 +57,7 @@ impl<'p> Upgrade<'p> {
     /// the control plane has been upgraded.
     async fn check_hosts(&self, look: &dyn Look) -> Option<Diagnostic> {
         let mut queries = Vec::new();
+        let mut asked = Vec::new();
         for (node, versions) in &self.nodes {
             if parse(versions.kubelet.as_deref()) == Some(self.to) {
                 continue;
@@ -65,19 +66,22 @@ impl<'p> Upgrade<'p> {
             if let Some(host) = activation.and_then(|step| step.host.as_ref()) {
                 let name = attrs::text(node.after, "node_name").unwrap_or_default();
                 queries.push(self.problems_of_node(look, name, host));
+                asked.push(node.addr);
             }
         }
-        let problems = join_all(queries).await.concat();
-        if problems.is_empty() {
-            return None;
-        }
+        let problems = join_all(queries).await;
+        let (first, _) = asked.into_iter().zip(&problems).find(|(_, found)| !found.is_empty())?;
+        let problems = problems.concat();
         let detail = format!(
             "Kubernetes {} does not support these hosts:{}\nNothing was changed.",
             self.to,
             list(&problems)
         );
         let error = Diagnostic::error("Node cannot run the new Kubernetes release", detail);
-        Some(error.help("Fix one node at a time, and then plan the upgrade again."))
+        let error = error.help("Fix one node at a time, and then plan the upgrade again.");
+        // A worker is then left out, because it must not keep an upgrade from finishing.
+        let has_begun = self.nodes.iter().any(|(_, node)| node.has_begun(&self.to.to_string()));
+        Some(if has_begun { error.about(first.to_string()) } else { error })
     }
 
     async fn problems_of_node(&self, look: &dyn Look, name: &str, host: &Host) -> Vec<String> {
@@ -126,7 +130,7 @@ impl<'p> Upgrade<'p> {
         check_healthy(&problems, from)?;
         let objects = control_plane.objects().iter();
         let kubelets = objects.filter_map(|node| Some((&*node.name, node.version.as_deref()?)));
-        check_skew(kubelets, self.to)
+        check_skew(kubelets, from, self.to)
     }
 
     /// Returns the cluster without its workers.

@@ -12,6 +12,7 @@ use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::cluster::{Captured, ControlPlaneAttrs, KIND as CLUSTER};
+use crate::kubeadm::resource::join::is_worker;
 use crate::kubeadm::resource::node_config::version_checks::{self, parse};
 use crate::kubeadm::resource::node_config::versions::NodeVersions;
 
@@ -49,7 +50,20 @@ impl<'p> UpgradeStart<'p> {
     /// Refuses the start if a node is not fit for it, or if the plan changes the nodes or has
     /// `etcd_changes`, which are in the order in which to make them.
     pub fn check(&self, etcd_changes: Vec<String>) -> Result<(), Diagnostic> {
-        self.check_alone([self.node_changes(), etcd_changes].concat())?;
+        let (of_workers, of_others): (Vec<_>, Vec<_>) = self
+            .node_changes()
+            .into_iter()
+            .partition(|(join, _)| join.before.is_none() && join.after.is_some_and(is_worker));
+        let is_only_workers = of_others.is_empty() && etcd_changes.is_empty();
+        let first_worker = of_workers.first().map(|(join, _)| join.addr.to_string());
+        let of_nodes = of_others.into_iter().chain(of_workers).map(|(_, change)| change);
+        self.check_alone(of_nodes.chain(etcd_changes).collect()).map_err(
+            |error| match first_worker {
+                // With its address, a worker that joins again is left out, and the upgrade starts.
+                Some(address) if is_only_workers => error.about(address),
+                _ => error,
+            },
+        )?;
         self.check_control_plane_is_covered()?;
         self.check_skew()
     }
@@ -73,7 +87,7 @@ impl<'p> UpgradeStart<'p> {
         Err(Diagnostic::error(summary, detail).help(help))
     }
 
-    fn node_changes(&self) -> Vec<String> {
+    fn node_changes(&self) -> Vec<(Object<'p>, String)> {
         let mut changes = Vec::new();
         for join in self.objects.iter().filter(|object| object.kind() == "kubeadm_join") {
             let verb = match (join.before, join.after) {
@@ -82,7 +96,7 @@ impl<'p> UpgradeStart<'p> {
                 (Some(_), _) if sets_up(join) => "replace",
                 _ => continue,
             };
-            changes.push(format!("{verb} the node {}", node_name(join)));
+            changes.push((*join, format!("{verb} the node {}", node_name(join))));
         }
         changes
     }
@@ -106,7 +120,7 @@ impl<'p> UpgradeStart<'p> {
             .filter_map(|object| Some((node_name(object), node_versions(object)?.kubelet?)))
             .collect();
         let kubelets = kubelets.iter().map(|(name, version)| (*name, version.as_str()));
-        version_checks::check_skew(kubelets, self.to)
+        version_checks::check_skew(kubelets, self.from, self.to)
     }
 }
 

@@ -1,10 +1,10 @@
 //! `kubeadm_join`: a worker or control plane node of a `kubeadm_cluster`.
 //!
-//! A node joins with a certificate for its own name ([`discovery`]), whose key is generated at apply
-//! time and never appears in the state, a plan or a command line. A control plane node gets the keys
-//! from the state, and the declared files. kubeadm reads the settings from the cluster, so the
-//! declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`). That
-//! node must already have the etcd CA certificate and its own etcd client certificate.
+//! A node joins with a certificate for its own name ([`discovery`]), whose key is generated at
+//! apply time and never appears in the state, a plan or a command line. A control plane node gets
+//! the keys from the state, and the declared files. kubeadm reads the settings from the cluster, so
+//! the declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`).
+//! That node must already have the etcd CA certificate and its own etcd client certificate.
 
 mod discovery;
 pub(crate) mod registered;
@@ -15,11 +15,10 @@ use std::sync::LazyLock;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
-    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
-    WaitStatus,
+    DestroyRequest, Env, IssuedCertificate, PlanRequest, Planned, RealizeRequest, Realized,
+    Refusal, Resource, Seen, WaitStatus,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
@@ -28,7 +27,6 @@ use self::discovery::DiscoveryFile;
 use self::registered::Registered;
 use self::rejoin::Rejoin;
 use super::cluster::{self, Captured, ControlPlaneAttrs};
-
 use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -342,6 +340,11 @@ pub(crate) fn worker(object: &Value) -> Option<(String, ManagedHost)> {
         return None;
     }
     Some((node.node_name()?, node.host()?))
+}
+
+/// Returns true for a `kubeadm_join` object that is a worker.
+pub fn is_worker(object: &Value) -> bool {
+    worker(object).is_some()
 }
 
 /// Returns the name of a `kubeadm_join` object that is a control plane node.

@@ -192,7 +192,7 @@ impl NodeCase<'_> {
         self.check_address()?;
         let mut work = Reconfiguration::default();
         if !self.is_renewal_only {
-            self.check_version()?;
+            self.check_version(planned)?;
             self.check_cgroup_driver(running)?;
             encryption::check_not_undeclared(running, &self.recorded, &self.wanted)?;
             self.add_changed_settings(&mut work);
@@ -243,10 +243,15 @@ impl NodeCase<'_> {
         versions::wanted_version(self.request.proposed)
     }
 
-    fn check_version(&self) -> Result<(), Refusal> {
+    fn check_version(&self, planned: &mut Planned) -> Result<(), Refusal> {
         let Some(wanted) = self.declared_version() else { return Ok(()) };
         let seen = self.request.prior.or(self.request.found);
         let Some(versions) = seen.and_then(NodeVersions::of) else { return Ok(()) };
+        if !self.is_control_plane() {
+            let warning = version_checks::check_worker(&self.node.node_name, &versions, &wanted);
+            planned.warnings.extend(warning);
+            return Ok(());
+        }
         version_checks::check_node(&self.node.node_name, &versions, &wanted)
             .map_err(|error| Refusal::of(Names::<NodeAttrs>::kubernetes_version, error))
     }

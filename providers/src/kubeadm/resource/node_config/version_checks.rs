@@ -29,6 +29,27 @@ pub(crate) fn check_node(
     components.map_or(Ok(()), |running| check_no_skip(name, running, wanted))
 }
 
+/// Warns about a worker whose kubelet is ahead of the `wanted` version. That is only its own word,
+/// so it refuses nothing, and the advice does not repeat its version.
+pub(crate) fn check_worker(
+    name: &str,
+    versions: &NodeVersions,
+    wanted: &str,
+) -> Option<Diagnostic> {
+    let kubelet = parse(versions.kubelet.as_deref())?;
+    let wanted = release_of(wanted).ok()?;
+    if !kubelet.is_ahead_of(wanted) {
+        return None;
+    }
+    let detail = format!(
+        "{name} reports kubelet {kubelet}, but `kubernetes_version` is {wanted}. Quorate does not \
+         downgrade a kubelet, so it leaves that one as it is."
+    );
+    let help = "Reinstall the machine, or remove it from `workers`. If nobody has upgraded it, see \
+                docs/compromised-worker.md.";
+    Some(Diagnostic::warning("Kubelet is newer than its cluster", detail).help(help))
+}
+
 /// Parses a version that a host has reported.
 pub(crate) fn parse(version: Option<&str>) -> Option<KubernetesVersion> {
     release_of(version?).ok()
@@ -63,12 +84,17 @@ pub(crate) fn check_no_skip(
     Err(Diagnostic::error("Kubernetes upgrade skips a minor version", detail).help(help))
 }
 
-/// Refuses API servers of the `wanted` version if they do not support one of the `kubelets`, which
-/// are pairs of a node's name and version.
+/// Refuses an upgrade from the `running` version to a `wanted` one that does not support one of the
+/// `kubelets`, which are pairs of a node's name and version.
 pub(crate) fn check_skew<'k>(
     kubelets: impl Iterator<Item = (&'k str, &'k str)>,
+    running: KubernetesVersion,
     wanted: KubernetesVersion,
 ) -> Result<(), Diagnostic> {
+    // A patch release supports the same kubelets, and a worker must not keep a security fix out.
+    if running.minor() == wanted.minor() {
+        return Ok(());
+    }
     let supported = wanted.minor().saturating_sub(MAX_KUBELET_LAG)..=wanted.minor();
     let mut unsupported = Vec::new();
     for (name, version) in kubelets {
@@ -86,7 +112,8 @@ pub(crate) fn check_skew<'k>(
         self::list(&unsupported)
     );
     let help = "First bring these nodes to the version of the control plane, or remove them. For \
-                the nodes in `workers`, set `kubernetes_version` to that version and apply.";
+                the nodes in `workers`, set `kubernetes_version` to that version and apply. If \
+                you doubt what a kubelet reports, see docs/compromised-worker.md.";
     Err(Diagnostic::error("Kubernetes version skew is not supported", detail).help(help))
 }
 
@@ -116,8 +143,15 @@ mod tests {
             ("1.32.0", false),
             ("", true),
         ] {
-            let checked = check_skew([("w0", kubelet)].into_iter(), "1.31.4".parse().unwrap());
-            assert_eq!(checked.is_ok(), is_supported, "{kubelet}");
+            let check = |from: &str| {
+                check_skew(
+                    [("w0", kubelet)].into_iter(),
+                    from.parse().unwrap(),
+                    "1.31.4".parse().unwrap(),
+                )
+            };
+            assert_eq!(check("1.30.9").is_ok(), is_supported, "{kubelet}");
+            assert!(check("1.31.3").is_ok(), "{kubelet}");
         }
     }
 }
