@@ -161,3 +161,29 @@ impl DiskLock for OsLock {
         self.0.write_all(bytes)
     }
 }
+
+impl Drop for OsLock {
+    /// Closing the file is not enough. A child process that another thread is just starting has a
+    /// copy of the descriptor until it calls `exec`, and the lock lasts as long as any copy.
+    fn drop(&mut self) {
+        // If this fails, the lock still ends with the last copy.
+        let _ = self.0.unlock();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lock_ends_although_a_child_process_has_its_descriptor() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let mut lock = OsLock(file.reopen().unwrap());
+        assert!(lock.try_lock().unwrap());
+        let _inherited = lock.0.try_clone().unwrap();
+
+        drop(lock);
+
+        assert!(OsLock(file.reopen().unwrap()).try_lock().unwrap());
+    }
+}
