@@ -39,7 +39,7 @@ impl World {
     }
 
     /// Writes a new cluster CA that is valid at any time, unless the host has one.
-    pub(super) fn put_kubernetes_ca(&mut self) {
+    pub fn put_kubernetes_ca(&mut self) {
         const PATHS: [&str; 2] = ["/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key"];
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::default();

@@ -61,6 +61,12 @@ impl Planner<'_> {
 
     fn add_protection(&mut self, job: Job, protection: Protection) {
         let (Job::Object(index) | Job::Remove(index)) = job else { return };
+        // An imported node keeps its files, but has steps on other hosts when it leaves.
+        if let Change::Forget { before } = &self.plan.objects[index].change {
+            let because = self.delete_reason(&self.plan.objects[index].addr);
+            let before = Some(before.clone());
+            self.plan.objects[index].change = Change::Delete { before, steps: Vec::new(), because };
+        }
         match (job, &mut self.plan.objects[index].change) {
             (Job::Remove(_), Change::Replace { destroy: steps, .. })
             | (_, Change::Delete { steps, .. }) => {

@@ -120,7 +120,7 @@ impl Planner<'_> {
         Ok(PlannedObject::new(addr.clone(), change))
     }
 
-    fn delete_reason(&self, addr: &InstanceAddr) -> DeleteReason {
+    pub(super) fn delete_reason(&self, addr: &InstanceAddr) -> DeleteReason {
         if addr.deposed.is_some() {
             return DeleteReason::Deposed;
         }

@@ -78,6 +78,10 @@ fn is_taken_off_list(object: &ObjectChange<'_>, node: &NodeHost) -> bool {
     kind(object) == cluster::KIND && is_managed(after) && !lists(after, node)
 }
 
+fn has_successor(rollout: &KubernetesRollout) -> bool {
+    rollout.joining.iter().any(|node| node.is_control_plane)
+}
+
 /// Returns true if a `kubeadm_cluster` has a node of the same name.
 fn lists(cluster: &Value, node: &NodeHost) -> bool {
     ControlPlaneAttrs::of(cluster).nodes().is_some_and(|nodes| nodes.contains_key(&node.name))
@@ -101,14 +105,13 @@ impl<'a> RolloutPlanner<'a> {
         self.uncordon_nodes_that_stay(rollout, object);
         let Some(via) = ControlPlaneAttrs::of(&planned.after).via() else { return };
         let mut nodes = leaving_nodes(object);
-        nodes.retain(|node| !self.is_join_destroyed(object, node));
+        nodes.retain(|node| !self.leaves_with_its_join(rollout, object, node));
         let mut before = Vec::new();
         for node in &nodes {
             self.request_survey(rollout, node);
             let mut turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
             // A successor joins only after this job, and a lost host cannot be asked.
-            let has_successor = rollout.joining.iter().any(|node| node.is_control_plane);
-            if has_successor || self.removal_of(object, node) == NodeChange::Forget {
+            if has_successor(rollout) || self.removal_of(object, node) == NodeChange::Forget {
                 turn.guards.gate = None;
             }
             before.extend(turn.guards.around_removal(Vec::new()).before);
@@ -125,11 +128,35 @@ impl<'a> RolloutPlanner<'a> {
             .push((job, Protection { position, before, ..Protection::default() }));
     }
 
-    /// Returns true if the plan has steps that destroy the `kubeadm_join` of a cluster's node.
-    fn is_join_destroyed(&self, cluster: &ObjectChange<'_>, node: &NodeHost) -> bool {
-        let joins = self.module_of(cluster).filter(|object| kind(object) == "kubeadm_join");
-        let mut current = joins.filter(|join| join.addr.deposed.is_none()).flat_map(leaving_nodes);
-        current.any(|leaving| leaving.name == node.name)
+    /// Returns true if a node of a cluster leaves in the job that removes its `kubeadm_join`.
+    fn leaves_with_its_join(
+        &self,
+        rollout: &KubernetesRollout,
+        cluster: &ObjectChange<'_>,
+        node: &NodeHost,
+    ) -> bool {
+        let mut joins = self.module_of(cluster).filter(|object| kind(object) == "kubeadm_join");
+        joins.any(|join| {
+            let is_its_join = join.addr.deposed.is_none()
+                && recorded_nodes(join).iter().any(|recorded| recorded.name == node.name);
+            is_its_join && (removal_job(join).is_some() || self.is_succeeded_import(rollout, join))
+        })
+    }
+
+    /// Returns true for the imported `kubeadm_join` of a control plane node that works, and whose
+    /// successor joins. Its job has no steps of its own, but follows that join.
+    fn is_succeeded_import(&self, rollout: &KubernetesRollout, join: &ObjectChange<'_>) -> bool {
+        let Some(node) = recorded_nodes(join).pop() else { return false };
+        if !join.is_forgotten || !node.is_control_plane || self.plan.unusable.contains(&node.host) {
+            return false;
+        }
+        let cluster = self.module_of(join).find(|object| kind(object) == cluster::KIND);
+        let Some(cluster) = cluster else { return false };
+        if !cluster.after.is_some_and(|after| is_managed(after) && !lists(after, &node)) {
+            return false;
+        }
+        // An interrupted run has taken it off the list, and its successor may have joined.
+        has_successor(rollout) || !cluster.before.is_some_and(|before| lists(before, &node))
     }
 
     fn module_of<'o>(
@@ -153,7 +180,8 @@ impl<'a> RolloutPlanner<'a> {
         if let Some(rollout) = rollout {
             self.uncordon_nodes_that_stay(rollout, object);
         }
-        let Some(job) = removal_job(object) else {
+        let is_import = rollout.is_some_and(|rollout| self.is_succeeded_import(rollout, object));
+        let Some(job) = removal_job(object).or(is_import.then_some(object.job)) else {
             if let Some(rollout) = rollout {
                 self.finish_removal_from_lost_host(rollout, object);
             }

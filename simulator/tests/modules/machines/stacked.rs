@@ -16,7 +16,7 @@ use tokio::sync::OnceCell;
 
 use super::kills::Kill;
 use super::shared::address;
-use super::{Cluster, NONE, assert_fails, reboot};
+use super::{Cluster, NONE, assert_fails, descriptions, reboot};
 use crate::adopt::objects;
 use crate::adopted::{fake_host, imports};
 use crate::control_plane::read;
@@ -226,9 +226,11 @@ impl Cluster {
         let host = self.host(name);
         host.put(POLICY, 0o600, b"kind: Policy\n");
         host.put(TOKENS, 0o600, b"secret,admin,1");
-        for key in
-            ["ca.crt", "ca.key", "front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"]
-        {
+        self.host("cp0").world().put_kubernetes_ca();
+        for path in ["/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key"] {
+            host.put(path, 0o600, read(&self.host("cp0"), path).as_bytes());
+        }
+        for key in ["front-proxy-ca.crt", "front-proxy-ca.key", "sa.key", "sa.pub"] {
             host.put(&format!("/etc/kubernetes/pki/{key}"), 0o600, key.as_bytes());
         }
         let node = json!({
@@ -377,7 +379,11 @@ async fn conversion_keeps_the_cluster_and_leads_to_replacements() {
     );
 
     let replaced = ["cp1", "cp2", "cp3"];
-    stacked.converge(&stacked.config(&replaced, "")).await;
+    let planned = stacked.cluster.bench.apply(&stacked.config(&replaced, "")).await;
+    let order = descriptions(&planned.disruptions);
+    let turn = |start: &str| order.iter().rposition(|turn| turn.starts_with(start)).unwrap();
+    assert!(turn("cp3 joins") < turn("cp0 is drained"), "{order:?}");
+    stacked.assert_converged(&stacked.config(&replaced, "")).await;
     stacked.assert_converted(&replaced);
     stacked.cluster.assert_kept_serving();
     assert_eq!(stacked.cluster.simulation.clusters(), before);
