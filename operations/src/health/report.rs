@@ -148,6 +148,8 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
     api_servers.retain(|(host, expiry)| {
         !is_reported_with_member(host, expiry.as_ref().ok(), hosts, &observations)
     });
+    let kubernetes =
+        join_all(kubernetes.into_iter().map(|cluster| cluster.query_runtimes(patient))).await;
     let (outdated_nodes, unstartable_nodes) = tokio::join!(
         process_checks::find_outdated(patient, &kubernetes),
         process_checks::find_unstartable(patient, &kubernetes),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_engine::diag::Fault;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::world::{
-    EndedRun, Ending, FailureKind, Op, Query, Reply, RunningProcess, Runs, Stall,
+    EndedRun, Ending, FailureKind, Op, Query, Reply, RunningProcess, Runs, Stall, StartRequirement,
 };
 use quorate_operations::health::checks::Severity;
 use quorate_operations::health::report::{Report, Request, report};
@@ -20,6 +20,7 @@ use crate::control_plane::{add_flag, read};
 use crate::fixture::Fixture;
 use crate::members::NAMES;
 use crate::nodes::{config, status};
+use crate::restartable::obstruct;
 use crate::{Bench, text};
 
 const CP0: usize = 1;
@@ -280,8 +281,8 @@ async fn status_of_one_host_has_the_same_findings_without_a_state() {
 #[tokio::test(start_paused = true)]
 async fn status_of_500_nodes_is_as_short_and_as_cheap_as_that_of_five() {
     let mut costs = Vec::new();
-    // The first page of 64 is too large, and 16 pages of 32 follow.
-    for (total, expected_pages) in [(5, 1), (500, 17)] {
+    // A page has 64 nodes.
+    for (total, expected_pages) in [(5, 1), (500, 8)] {
         let cluster = Cluster::new().await;
         cluster.simulation.kubernetes(|faults| {
             faults.other_nodes = total - 3;
@@ -473,7 +474,7 @@ async fn node_whose_runtime_is_down_is_not_mistaken_for_one_without_a_cni() {
         faults.without_runtime.insert(NAMES[CP1].to_owned());
     });
     let finding = cluster.expect(&["node_not_ready", "cni_missing"]).await;
-    assert_eq!(finding, "cp1: its condition Ready is False (container runtime is down).");
+    assert_eq!(finding, r#"cp1: its condition Ready is False ("container runtime is down")."#);
 }
 
 #[tokio::test(start_paused = true)]
@@ -494,4 +495,28 @@ async fn timeout_counts_as_a_failure_only_if_the_process_is_stalled() {
     let runs = Runs { process: Some(process), ..Runs::default() };
     cluster.reply(CP1, r#""pod":"kube-scheduler"#, Reply::Runs(Box::new(runs)));
     assert_contains(&cluster.expect(&["component_not_ready"]).await, "frozen cgroup");
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_runtime_is_reported_before_the_kubelet_notices_it() {
+    let cluster = Cluster::new().await;
+    obstruct(&cluster.hosts[WORKER], StartRequirement::RuntimeRuns);
+
+    let report = status(&cluster.bench).await;
+
+    let finding = report.findings.iter().find(|finding| finding.name == "node_not_ready").unwrap();
+    assert_contains(&finding.diagnostic.detail, "worker0: it cannot start pods");
+}
+
+#[tokio::test(start_paused = true)]
+async fn endpoint_that_fails_from_one_host_is_no_outage_while_other_nodes_report() {
+    for host in [CP0, WORKER] {
+        let cluster = Cluster::new().await;
+        cluster.simulation.kubernetes(|faults| faults.is_endpoint_down = true);
+
+        let names = names_in(&cluster.status_of_host(host).await);
+
+        assert!(names.contains(&"endpoint_unreachable"), "{names:?}");
+        assert!(!names.contains(&"kubernetes_down"), "{names:?}");
+    }
 }

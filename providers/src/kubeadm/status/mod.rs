@@ -12,7 +12,9 @@ use quorate_engine::provider::Registry;
 use quorate_engine::provider::host_checks::{ControlPlaneCondition, NodeCounts, StoredObjects};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Query, Reply, WantContent, WorldError, join_all};
+use quorate_engine::world::{
+    Host, Look, Query, Reply, Requirement, StartRequirement, WantContent, WorldError, join_all,
+};
 
 use crate::attrs;
 use crate::kubeadm::api::request;
@@ -29,6 +31,7 @@ use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
 use crate::kubeadm::spec::version;
+use crate::kubelet::failure_log::plain;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
@@ -195,6 +198,13 @@ impl Kubernetes {
         self
     }
 
+    /// Asks the runtime of each node that counts as ready. The kubelet reports a stopped one only
+    /// after half a minute.
+    pub async fn query_runtimes(mut self, look: &dyn Look) -> Kubernetes {
+        join_all(self.nodes.iter_mut().map(|node| node.query_runtime(look))).await;
+        self
+    }
+
     /// Lists the Node objects through the first node that can.
     async fn list_objects(&self, look: &dyn Look) -> Option<Result<Vec<NodeObject>, String>> {
         let mut listed = None;
@@ -350,6 +360,19 @@ impl ReportedNode {
         };
         let version = manifest.as_deref().and_then(version::version_in);
         Ok(NodeReport { version, api_server, certificates: certificates::parse(&replies), health })
+    }
+
+    async fn query_runtime(&mut self, look: &dyn Look) {
+        let Ok(NodeReport { health, .. }) = &mut self.report else { return };
+        if !health.works(NodePart::Node) {
+            return;
+        }
+        let query = Query::Unmet(Requirement::Start(StartRequirement::RuntimeRuns));
+        if let Ok([Reply::Value(why)]) = look.ask(&self.host, vec![query]).await.as_deref() {
+            let why = plain(why.as_str().unwrap_or_default());
+            let failure = PartReadiness::NotReady(format!("it cannot start pods ({why})"));
+            health.parts.insert(NodePart::Node, failure.into());
+        }
     }
 
     /// Completes the node's health from the list of all `objects`.

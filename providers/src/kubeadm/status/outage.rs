@@ -47,8 +47,22 @@ fn of_endpoint(cluster: &Kubernetes, control_planes: &[&ReportedNode]) -> Option
         cluster.nodes.iter().collect()
     };
     let (node, verdict) = uncontested_failure(&witnesses, NodePart::Endpoint)?;
+    // `status HOST` has one witness, whose own network may be at fault.
+    if cluster.addr.is_none() && may_serve_others(cluster, node) {
+        return None;
+    }
     let url = node.health()?.endpoint.as_ref()?;
     Some(format!("the endpoint {url} does not answer from {}: {}", node.name, verdict.summary()?))
+}
+
+/// Returns true unless the Node objects show that no node but the `witness` reaches an API server.
+fn may_serve_others(cluster: &Kubernetes, witness: &ReportedNode) -> bool {
+    // A worker that cannot reach the endpoint sees nothing of the cluster.
+    if !witness.is_control_plane {
+        return true;
+    }
+    let mut others = cluster.objects().iter().filter(|object| object.name != witness.object_name());
+    others.any(|object| object.readiness == PartReadiness::Ready)
 }
 
 fn of_leaders(
