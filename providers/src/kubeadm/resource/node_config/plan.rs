@@ -394,6 +394,12 @@ impl NodeCase<'_> {
         for (part, changes) in &self.drift {
             let mut place = format!("{part} on {}", self.node.node_name);
             match part.as_str() {
+                // The settings come from the manifests, and the ConfigMaps have never had them.
+                CONFIG_MAPS if self.request.prior.is_none() => {
+                    work.uploads = true;
+                    notes.push("write the declared settings to kubeadm's ConfigMaps".to_owned());
+                    continue;
+                }
                 CONFIG_MAPS => {
                     place = "kubeadm's ConfigMaps".to_owned();
                     work.uploads = true;
