@@ -17,8 +17,7 @@ use quorate_providers::etcd::plan::membership::{compare_data, endpoints_from, un
 use quorate_providers::etcd::plan::recorded_restart::ListedObject;
 use quorate_providers::etcd::{KnownMember, ManagedCluster};
 use quorate_providers::etcd_api::membership::Change;
-use quorate_providers::kubeadm::status::Kubernetes;
-use quorate_providers::kubeadm::status::api_servers;
+use quorate_providers::kubeadm::status::{Kubernetes, api_servers};
 
 use super::machines::{Inventory, Machine};
 use super::planner::{Planner, Stage};
@@ -129,7 +128,9 @@ pub async fn plan(
     for machine in &machines {
         turns.push(planner.turn(look, machine).await?);
     }
-    if let Some(violation) = safety::violation((state, registry), &clusters, &turns, now) {
+    if let Some(violation) =
+        safety::violation((state, registry), &clusters, planner.kubernetes, &turns, now)
+    {
         return Err(violation.into());
     }
     let test_pods = startup::check(look, &turns, &request).await?;

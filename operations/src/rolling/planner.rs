@@ -3,8 +3,9 @@
 use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::MachineAction;
 use quorate_engine::state::Checkpoint;
-use quorate_engine::world::{Host, Look, Step};
+use quorate_engine::world::{Host, Look, NodeEffect, Step};
 use quorate_providers::etcd::wait;
+use quorate_providers::kubeadm::API_SERVER;
 use quorate_providers::kubeadm::observe::startup::{self, NodeStop};
 use quorate_providers::kubeadm::rollout::turns::{KubernetesRollout, NodeTurn};
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
@@ -99,6 +100,7 @@ impl Planner<'_> {
         }
         if !stage.has_restarted() {
             turn.method = self.method(machine)?;
+            turn.effects_of_stop = self.effects_of_stop(machine);
         }
         if !turn.is_done() {
             gates.extend(node.as_ref().map(|_| startup::gate(host, stop_of(self.request))));
@@ -160,6 +162,18 @@ impl Planner<'_> {
             (None, Some(member)) => Method::of(&member.known.object, None).map(Some),
             (None, None) => Ok(None),
         }
+    }
+
+    /// A reboot restarts all programs of a node. The restart of a member restarts none.
+    fn effects_of_stop(&self, machine: &Machine<'_>) -> Vec<NodeEffect> {
+        if self.request.reboot.is_none() || machine.node.is_none() {
+            return Vec::new();
+        }
+        let mut programs = vec!["kubelet"];
+        if machine.is_control_plane() {
+            programs.push(API_SERVER);
+        }
+        programs.into_iter().map(|program| NodeEffect::Restart(program.to_owned())).collect()
     }
 
     /// Returns the steps between the drain and the stop. The drain and the command of `-before` can

@@ -1,4 +1,4 @@
-//! Passes the turns of a restart or reboot to the verifier, as a plan that changes no object.
+//! Passes the turns of a restart or reboot to the verifiers, as a plan that changes no object.
 
 use std::sync::Arc;
 
@@ -9,6 +9,9 @@ use quorate_engine::quorum::ObservedCluster;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_providers::etcd::safety;
+use quorate_providers::kubeadm;
+use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
+use serde_json::{Value as Json, json};
 
 use super::turn::RestartTurn;
 
@@ -16,6 +19,7 @@ use super::turn::RestartTurn;
 pub(super) fn violation(
     (state, registry): (&State, &Registry),
     clusters: &[ObservedCluster],
+    kubernetes: &[KubernetesRollout],
     turns: &[RestartTurn],
     now: i64,
 ) -> Option<Diagnostic> {
@@ -33,15 +37,32 @@ pub(super) fn violation(
         }
         object
     });
-    let plan = ScheduledPlan {
+    let disruptions: Vec<_> = turns.iter().filter_map(|turn| turn.disruption.clone()).collect();
+    let surveys = kubernetes.iter().map(|rollout| (&rollout.cluster.name, json!(rollout.survey)));
+    let survey: Json = surveys.collect();
+    let mut plan = ScheduledPlan {
         is_part_of_restore: false,
         objects: objects.collect(),
         clusters: clusters.iter().cloned().map(Arc::new).collect(),
         precedes: &|first, then| matches!((first, then), (Job::Object(a), Job::Object(b)) if a < b),
         is_lost: &|_| false,
-        disruptions: &[],
-        survey: None,
+        disruptions: &disruptions,
+        survey: Some(&survey),
         now,
     };
-    safety::verify(&plan).into_iter().find(|finding| finding.severity == Severity::Error)
+    let mut of_members = safety::verify(&plan).into_iter();
+    if let Some(violation) = of_members.find(|finding| finding.severity == Severity::Error) {
+        return Some(violation);
+    }
+
+    // A turn belongs to a machine. The verifier of nodes reads its steps, whichever object has
+    // them.
+    let (cluster, _) = stored.iter().find(|(addr, _)| addr.block.kind.starts_with("kubeadm_"))?;
+    plan.objects =
+        stored.iter().map(|(addr, value)| ScheduledObject::unchanged(addr, value)).collect();
+    for (index, steps) in steps.iter().enumerate() {
+        let apply = Some((Job::Object(index), &steps[..]));
+        plan.objects.push(ScheduledObject { apply, ..ScheduledObject::unchanged(cluster, None) });
+    }
+    kubeadm::verify(&plan)
 }

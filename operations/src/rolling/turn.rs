@@ -10,7 +10,7 @@ use quorate_engine::provider::{Refusal, WaitStatus};
 use quorate_engine::quorum::MemberChange;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{
-    Host, Look, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
+    Host, Look, NodeEffect, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
 };
 use quorate_providers::etcd::runner::systemd;
 use quorate_providers::etcd::spec::{data_dir, member};
@@ -54,6 +54,8 @@ pub struct RestartTurn {
     pub(super) last_steps: Vec<Step>,
     /// `None` if an earlier run has done this, or if only components restart.
     pub(super) method: Option<Method>,
+    /// What the `method` does to the machine's node.
+    pub(super) effects_of_stop: Vec<NodeEffect>,
     pub(super) verify_members: Vec<Step>,
     pub(super) restart_components: Vec<Step>,
     /// The steps that wait until the node works, and uncordon it. They also run if the turn fails
@@ -75,6 +77,7 @@ impl RestartTurn {
             drain: None,
             last_steps: Vec::new(),
             method: None,
+            effects_of_stop: Vec::new(),
             verify_members: Vec::new(),
             restart_components: Vec::new(),
             release: Vec::new(),
@@ -94,7 +97,11 @@ impl RestartTurn {
     /// Returns the steps for approval. `PID` stands for the process ID at the time of the turn.
     pub fn steps(&self) -> Vec<Step> {
         let mut steps = [&self.prepare[..], self.drain.as_slice(), &self.last_steps].concat();
-        steps.extend(self.method.iter().flat_map(|method| method.steps(&self.host, "PID")));
+        if let Some(method) = &self.method {
+            let [mut stop, wait] = method.steps(&self.host, "PID");
+            stop.effects.extend(self.effects_of_stop.iter().cloned());
+            steps.extend([stop, wait]);
+        }
         steps.extend(self.after_restart());
         steps
     }
