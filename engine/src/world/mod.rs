@@ -19,13 +19,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holder::Holder;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value as Json;
 
 use crate::advice::Help;
 use crate::diag::{Diagnostic, ErrorKind};
 use crate::value::{Text, Value};
+use holder::Holder;
 
 pub use content::{Content, LocalFile};
 pub use evidence::{
@@ -435,6 +435,17 @@ impl Reply {
     /// Returns a failure of the kind [`FailureKind::Other`].
     pub fn failed(message: impl Into<String>) -> Reply {
         Reply::Failed(FailureKind::Other.with_message(message))
+    }
+
+    /// Returns why a host does not meet a requirement, if this is such a reply to [`Query::Unmet`].
+    ///
+    /// The host chooses the words. So they are cut to one line of limited length, which can neither
+    /// fill the screen nor pass for a line of Quorate's.
+    pub fn unmet_reason(&self) -> Option<String> {
+        const MAX_CHARS: usize = 800;
+        let Reply::Value(reason) = self else { return None };
+        let reason = reason.as_str().unwrap_or_default();
+        Some(reason.chars().take(MAX_CHARS).map(|c| if c == '\n' { ' ' } else { c }).collect())
     }
 }
 

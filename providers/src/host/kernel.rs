@@ -159,7 +159,8 @@ impl Resource for HostKernel {
         match kernel.sysctls.iter().find(is_other) {
             Some((name, value)) => {
                 let found = now.sysctls.get(name).map_or("missing", String::as_str);
-                let why = format!("{name} is {found} instead of {value}: the kernel rejected it");
+                let why =
+                    format!("{name} is {found:.100} instead of {value}: the kernel rejected it");
                 WaitStatus::Pending(why)
             }
             None if now.swaps && !kernel.swap => WaitStatus::Pending("swap is still on".to_owned()),

@@ -1,7 +1,7 @@
 //! What a member needs from its host, and the advice if that is missing.
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::world::{Host, Query, Reply, Requirement};
+use quorate_engine::world::{Host, Query, Requirement};
 
 use super::exchange::Ask;
 
@@ -18,6 +18,6 @@ pub fn tools(is_root: bool) -> Need {
 
 /// Returns the error for a need that a host does not meet.
 pub fn check(host: &Host, (what, help): &Need, ask: &mut Ask<'_>) -> Option<Diagnostic> {
-    let Reply::Value(why) = ask(Query::Unmet(what.clone())) else { return None };
-    Some(Diagnostic::error("Host not ready", format!("{host}: {}.", why.as_str()?)).help(help))
+    let why = ask(Query::Unmet(what.clone())).unmet_reason()?;
+    Some(Diagnostic::error("Host not ready", format!("{host}: {why}.")).help(help))
 }

@@ -8,18 +8,18 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::quorum::{MemberChange, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::StartRequirement::{self, *};
-use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, UnitVerb};
+use quorate_engine::world::{Host, Op, Query, Requirement, Step, UnitVerb};
 use quorate_transport::path::below;
 
 use super::exchange::Ask;
 use crate::attrs;
 use crate::etcd::runner::{self, systemd};
 use crate::etcd::spec::member;
-use crate::host::files;
 use crate::host::keep_existing::KeepExistingConfig;
-pub use crate::host::startup::{Obstacle, Prevents, StartNeed, needs_of_pod, needs_of_unit};
 use crate::host::startup::{explain, starts_kubelet, starts_runtime};
-use crate::host::system_user;
+use crate::host::{files, system_user};
+
+pub use crate::host::startup::{Obstacle, Prevents, StartNeed, needs_of_pod, needs_of_unit};
 
 /// The summary of the finding and of the refusals.
 pub const SUMMARY: &str = "Member could not start again";
@@ -78,10 +78,8 @@ pub fn obstacles(needs: &[StartNeed], ask: &mut Ask<'_>) -> Vec<Obstacle> {
     let mut obstacles = Vec::new();
     for need in needs {
         let reply = ask(Query::Unmet(Requirement::Start(need.requirement.clone())));
-        if let Reply::Value(reason) = reply
-            && let Some(reason) = reason.as_str()
-        {
-            obstacles.push(Obstacle { need: need.clone(), reason: reason.to_owned() });
+        if let Some(reason) = reply.unmet_reason() {
+            obstacles.push(Obstacle { need: need.clone(), reason });
         }
     }
     obstacles

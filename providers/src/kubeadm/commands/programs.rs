@@ -94,8 +94,8 @@ pub(crate) async fn unmet<T>(
     let replies = ask(caller, queries).await?;
     let mut found = Vec::new();
     for (subject, reply) in subjects.into_iter().zip(replies) {
-        if let Reply::Value(reason) = reply {
-            found.push((subject, reason.as_str().unwrap_or_default().to_owned()));
+        if let Some(reason) = reply.unmet_reason() {
+            found.push((subject, reason));
         }
     }
     Ok(found)

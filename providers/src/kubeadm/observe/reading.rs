@@ -32,7 +32,7 @@ use crate::kubeadm::spec::declared::{Declared, Inherited};
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::CA_KEY;
 use crate::kubeadm::spec::paths::{INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
-use crate::kubeadm::spec::version::{self, release_of, reported_version};
+use crate::kubeadm::spec::version::{self, MAX_VERSION_LEN, release_of, reported_version};
 
 /// The name of the kubelet among the programs of a node.
 pub(crate) const KUBELET: &str = "kubelet";
@@ -193,8 +193,9 @@ impl ReadingRequest {
             reading.encryption_keys = installed::read_layout(caller, &mount.path).await?;
         }
         if let [Reply::Value(version)] = &kubeadm_version[..] {
-            let version = version.as_str().unwrap_or_default();
-            reading.kubeadm_version = Some(version.trim().trim_start_matches('v').to_owned());
+            // Even an invalid version is kept, because a message quotes it.
+            let version = version.as_str().unwrap_or_default().trim().trim_start_matches('v');
+            reading.kubeadm_version = Some(version.chars().take(MAX_VERSION_LEN).collect());
         }
         if reading.is_set_up {
             if let [Reply::Value(version)] = &kubelet_version[..] {

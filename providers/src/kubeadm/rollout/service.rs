@@ -315,7 +315,5 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
     if condition != RUNTIME_SERVES {
         return None;
     }
-    let unmet = replies.iter().find(|reply| matches!(reply, Reply::Value(_)));
-    let Some(Reply::Value(why)) = unmet else { return Some(WaitStatus::Met) };
-    Some(WaitStatus::Failing(why.as_str().unwrap_or_default().to_owned()))
+    Some(replies.iter().find_map(Reply::unmet_reason).map_or(WaitStatus::Met, WaitStatus::Failing))
 }

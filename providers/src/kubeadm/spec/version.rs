@@ -6,7 +6,7 @@ use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
 
 /// The longest version that is believed, with a vendor's suffix.
-const MAX_VERSION_LEN: usize = 64;
+pub(crate) const MAX_VERSION_LEN: usize = 64;
 
 /// Returns the version in an API server's manifest. In an image tag, kubeadm replaces `+` with `_`.
 pub(crate) fn version_in(manifest: &str) -> Option<String> {
