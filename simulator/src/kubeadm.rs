@@ -262,10 +262,17 @@ impl Inner {
         let validity = now..now + YEAR;
         if let ["init" | "join"] = command {
             let name = config.node["nodeRegistration"]["name"].as_str().unwrap_or(host);
+            if command == ["join"] {
+                assert_may_join(world, &config, name);
+            }
+            // A kubelet gives its taints only to a Node object that it creates.
+            let keeps_object =
+                self.workload.has_updated_node(name) && config.node.get("controlPlane").is_none();
             self.kubernetes.forget(host);
             kubernetes::register(world, name);
             write(world, "/var/lib/kubelet/kubeadm-flags.env", config.kubelet_flags());
             match config.node["nodeRegistration"].get("taints") {
+                _ if keeps_object && command == ["join"] => None,
                 Some(taints) => self.workload.taints.insert(name.to_owned(), taints.clone()),
                 None => self.workload.taints.remove(name),
             };
@@ -313,10 +320,18 @@ impl Inner {
                 let kubelet = &self.config_maps.as_ref().unwrap().kubelet;
                 write(world, KUBELET_CONFIG, yaml::document(kubelet));
             }
-            ["token", "create"] | ["config", "images", "pull"] => {}
+            ["config", "images", "pull"] => {}
             _ => panic!("kubeadm {command:?} is not simulated"),
         }
     }
+}
+
+/// Fails unless a node joins with a certificate for its own name, and for no other group.
+fn assert_may_join(world: &World, config: &Config, name: &str) {
+    let path = config.node["discovery"]["file"]["kubeConfigPath"].as_str().unwrap();
+    let Reply::Value(pem) = world.certificates(path) else { panic!("{path} does not exist") };
+    let info = Certificate::from_pem(pem.as_str().unwrap()).unwrap().info().unwrap();
+    assert_eq!(info.subject, format!("O=system:nodes, CN=system:node:{name}"));
 }
 
 /// Writes the files of a control plane node. kubeadm keeps the certificates that exist.

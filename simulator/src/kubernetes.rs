@@ -51,6 +51,9 @@ pub struct Kubernetes {
     pub kube_proxy: Option<String>,
     /// Replies that replace the simulated ones: on a host, to any query whose JSON contains a text.
     pub replies: Vec<(&'static str, &'static str, Reply)>,
+    /// What a compromised kubelet has written into its Node object: by node, values at JSON
+    /// pointers.
+    pub forged: Vec<(&'static str, &'static str, Json)>,
     /// The Node objects that have a host, by that host.
     nodes: BTreeMap<String, Node>,
 }
@@ -313,7 +316,13 @@ impl Inner {
                 object["status"]["addresses"] =
                     json!([{ "type": "InternalIP", "address": address }]);
             }
-            objects.push(self.workload.complete(object, self.api_servers.contains_key(host)));
+            let mut object = self.workload.complete(object, self.api_servers.contains_key(host));
+            for (_, pointer, value) in faults.forged.iter().filter(|(name, ..)| *name == node.name)
+            {
+                let names = pointer.split('/').skip(1);
+                *names.fold(&mut object, |parent, name| &mut parent[name]) = value.clone();
+            }
+            objects.push(object);
         }
         for number in 0..faults.other_nodes {
             let ready = if number < faults.silent_nodes { SILENT } else { reporting };

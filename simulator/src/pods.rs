@@ -64,6 +64,11 @@ impl Workload {
         }
     }
 
+    /// Changes the object of the pod with this name, as its owner can.
+    pub fn edit_pod(&mut self, name: &str, edit: impl Fn(&mut Json)) {
+        self.pods.iter_mut().filter(|pod| pod["metadata"]["name"] == name).for_each(edit);
+    }
+
     /// Returns the pods of a node.
     pub fn pods_on(&self, node: &str) -> Vec<Json> {
         self.pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).cloned().collect()
@@ -73,6 +78,11 @@ impl Workload {
     pub fn cordon(&mut self, node: &str) {
         self.updated_nodes.entry(node.to_owned()).or_default()["spec"]["unschedulable"] =
             true.into();
+    }
+
+    /// Returns true if a client has updated a Node object, and none has deleted it since.
+    pub(super) fn has_updated_node(&self, name: &str) -> bool {
+        self.updated_nodes.contains_key(name)
     }
 
     /// Returns the names of the nodes that are cordoned.

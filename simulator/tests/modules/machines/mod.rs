@@ -9,6 +9,7 @@ mod runtime;
 mod shared;
 mod simulation;
 mod stacked;
+mod untrusted;
 mod upgrades;
 
 use std::sync::Arc;

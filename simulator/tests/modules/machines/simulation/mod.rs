@@ -10,7 +10,9 @@ mod desired;
 mod events;
 mod inputs;
 mod invariants;
+mod lies;
 mod run;
+mod secret_files;
 
 use std::sync::PoisonError;
 
