@@ -82,3 +82,21 @@ fn state_rm_names_the_keys_that_it_drops() {
     succeeds(&workspace, "quorate state push -force quorate.state.json.backup");
     assert!(succeeds(&workspace, "quorate state list").contains(CA));
 }
+
+#[test]
+fn state_rm_clears_the_record_of_a_removed_node() {
+    const NODE: &str = r#"module.etcd.removed_node.this["w0"]"#;
+    let workspace = applied(SYSTEMD);
+    let state =
+        || serde_json::from_slice::<Json>(&workspace.run("quorate state pull").stdout).unwrap();
+    let mut edited = state();
+    edited["removed_nodes"][NODE] = 1_767_225_600.into();
+    fs::write(path(&workspace, "edited.json"), edited.to_string()).unwrap();
+    succeeds(&workspace, "quorate state push -force edited.json");
+    assert!(state()["removed_nodes"][NODE].is_number());
+
+    succeeds(&workspace, &format!("quorate state rm {NODE}"));
+
+    assert_eq!(state()["removed_nodes"], Json::Null);
+    assert!(succeeds(&workspace, "quorate state list").contains(CA));
+}

@@ -440,7 +440,8 @@ fn init_locks_a_new_version_without_a_host() {
     assert_eq!(mirror.requests(), 0);
     assert_eq!(read(&workspace, "quorate.lock"), before);
 
-    succeeds(&workspace, "quorate init");
+    let printed = succeeds(&workspace, "quorate init");
+    assert!(printed.contains("Checksums were downloaded without TLS"), "{printed}");
     assert_eq!(mirror.requests(), 3, "SHA256SUMS, and one archive for each architecture");
     succeeds(&workspace, "quorate validate");
     let lock = read(&workspace, "quorate.lock");

@@ -1,6 +1,6 @@
 //! The summary gives a running Kubernetes cluster its own changes, order and downtime.
 
-use quorate::review::Detail;
+use quorate::review::{Detail, kubernetes_access};
 use quorate::view::{ViewOptions, plan};
 use quorate_engine::scope::Goal;
 use quorate_simulator::API_SERVER;
@@ -228,4 +228,31 @@ async fn new_minor_version_of_a_kubelet_waits_for_another_api_server() {
         let gates = steps.iter().filter(|step| step.contains("another API server"));
         assert_eq!(gates.count(), expected, "{steps:#?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_that_joins_again_is_listed_under_access() {
+    let cluster = running(&hcl("")).await;
+    cluster.fakes[4].world().files.remove("/etc/kubernetes/kubelet.conf");
+    let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
+    golden("kubernetes-rejoin", summary(&plan));
+}
+
+#[tokio::test(start_paused = true)]
+async fn destroy_says_that_snapshots_become_unreadable() {
+    let encrypted = hcl(r#"encryption_keys = ["key1"]"#);
+    let cluster = running(&encrypted).await;
+    let plan = cluster.plan(&encrypted, Goal::Destroy, NOW).await;
+    golden("kubernetes-destroy-encrypted", &plan[plan.find("Data loss").unwrap()..]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn settings_that_adopt_shows_are_those_that_affect_security() {
+    let inputs = r#"cluster_configuration = { apiServer = { extraArgs = {
+        oidc-issuer-url = "https://evil.example", v = "2"
+    } } }"#;
+    let cluster = running(&hcl("")).await;
+    let made = cluster.run(&hcl(inputs), Goal::Converge, NOW, false).await;
+    let lines = kubernetes_access(&made.planning.unwrap().plan);
+    assert!(matches!(&lines[..], [line] if line.contains("https://evil.example")), "{lines:?}");
 }
