@@ -8,11 +8,12 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 23] = [
+const COVERED: [&str; 24] = [
     "adopt-kubernetes.md",
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",
+    "compromised-worker.md",
     "connect-clients.md",
     "disaster-recovery.md",
     "encrypt-secrets.md",

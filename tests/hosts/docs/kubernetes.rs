@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use super::configuration;
 use super::everyday::THREE;
 use super::reader::{Hosts, Reader, assert_contains, script};
+use super::{compromised_worker, configuration};
 use crate::external_etcd::{Balancer, RESTRICT_KUBELET_CLIENT, Writer};
 use crate::kubernetes::{until, upgrade};
 use crate::{judge, lab};
@@ -223,6 +223,9 @@ fn kubernetes_is_created_and_loses_its_first_node() {
 
     if has_large_step {
         check_client_that_retries_once_sees_no_failure_with_500_mb(&reader);
+    }
+    if lab::is_step_selected("compromised worker") {
+        compromised_worker::gains_nothing_and_stays_out(&mut reader);
     }
 }
 
