@@ -51,6 +51,14 @@ fn each_command_connects_to_each_host_once() {
     workspace.run(&APPLY).expect_exit(0);
     assert_eq!(plan(&workspace), [1; 3]);
 
+    // A read whose shell is killed is repeated.
+    let kill_once =
+        "mkdir /run/killed 2>/dev/null && pkill -KILL -s 0; exec /usr/bin/sha256sum \"$@\"";
+    let wrapper = "/usr/local/bin/sha256sum";
+    lab::on("h1", &format!("echo '#!/bin/sh\n{kill_once}' > {wrapper}; chmod +x {wrapper}"));
+    assert_eq!(plan(&workspace), [1; 3]);
+    lab::on("h1", &format!("rmdir /run/killed && rm {wrapper}"));
+
     // An unreachable host is reported quickly.
     lab(&["link", "h3", "down"]);
     let begun = Instant::now();
