@@ -104,8 +104,8 @@ impl<'a> RolloutPlanner<'a> {
     }
 
     /// Deletes the backup of a file that returns to what its service runs with. A run that was
-    /// killed
-    /// before the restart has left it, and a later rollback would take it for the previous file.
+    /// killed before the restart has left it, and a later rollback would take it for the previous
+    /// file.
     fn end_reverted_change(&mut self, service: &ObjectChange<'_>) {
         let Some(before) = service.before else { return };
         if service.is_unfinished

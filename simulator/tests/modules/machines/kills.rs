@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_engine::state::Entry;
 use quorate_simulator::API_SERVER;
+use quorate_simulator::RUNTIME_CONFIG;
 use quorate_transport::fake::{HostFault, ServiceSimulator as _};
 use tokio::time::sleep;
 
@@ -170,4 +172,20 @@ async fn runtime_change_that_is_killed_and_reverted_leaves_no_backup() {
         cluster.assert_runtimes_have("old");
         cluster.assert_undisturbed();
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_that_is_managed_again_is_rolled_back_to_its_edit_by_hand() {
+    let cluster = Cluster::running().await;
+    let kill = Kill { round_trip: 0, delay: Duration::ZERO };
+    cluster.kill(kill, cluster.apply(&with_runtime("new"))).await.unwrap();
+    let host = cluster.host("cp0");
+    assert!(host.world().files.keys().any(|path| path.contains("quorate-backup/file-")));
+    let addr = r#"module.prepared.host_file.runtime["cp0"]"#.parse().unwrap();
+    cluster.bench.lock().record(&[Entry::Gone { addr }]).unwrap();
+    host.put(RUNTIME_CONFIG, 0o644, b"by hand");
+
+    assert_fails(cluster.apply(&with_runtime("broken")).await, &["was rolled back"]);
+
+    assert_eq!(host.world().text(RUNTIME_CONFIG), Some("by hand"));
 }
