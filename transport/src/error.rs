@@ -4,6 +4,7 @@ use std::error::Error;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
+use quorate_engine::readable::quoted;
 use quorate_engine::world::{FailureEffect, Op, WorldError, timeout};
 
 use super::script::Answer;
@@ -54,7 +55,7 @@ pub fn in_use(host: &str, other: &str) -> WorldError {
 
 /// Returns the error for a connection that was lost during `step`, or during an unknown step.
 pub fn lost(host: &str, step: Option<&Op>, answer: &Answer) -> WorldError {
-    let output_tail = last_lines(&answer.stderr);
+    let output_tail = quoted(&last_lines(&answer.stderr));
     let why = answer.broken.as_deref().unwrap_or("the script exited early");
     let step = step.map_or_else(|| "the step".to_owned(), |step| format!("`{step}`"));
     let detail = format!("{host}: {why}. It is unknown whether {step} completed.\n{output_tail}");
@@ -106,7 +107,7 @@ pub(super) fn not_started(host: &str, answer: &Answer) -> WorldError {
     let detail = if output_tail.is_empty() {
         format!("{host}: {why}.")
     } else {
-        format!("{host} reported:\n{output_tail}")
+        format!("{host} reported:\n{}", quoted(&output_tail))
     };
     // A cloud image refuses root, and names its own user.
     if output_tail.contains("login as the user") {
@@ -118,7 +119,7 @@ pub(super) fn not_started(host: &str, answer: &Answer) -> WorldError {
 /// Returns the error for a step that failed with this output.
 pub(crate) fn step_failed(host: &str, step: &str, output: &str) -> WorldError {
     let (summary, help) = diagnose(output);
-    let last = last_lines(output);
+    let last = quoted(&last_lines(output));
     let output_tail =
         if last.is_empty() { " There was no output.".to_owned() } else { format!("\n{last}") };
     world(summary, format!("{host}: `{step}` failed.{output_tail}"), help)
@@ -211,7 +212,7 @@ mod tests {
     fn kernel_errors_get_specific_summaries() {
         let full = step_failed("h1", "write /x", "head: write error: No space left on device\n");
         assert_eq!(full.summary, "Disk full");
-        assert!(full.detail.starts_with("h1: `write /x` failed.\nhead:"));
+        assert!(full.detail.starts_with("h1: `write /x` failed.\n  > head:"));
         assert_eq!(step_failed("h1", "x", "").summary, "Step failed on a host");
     }
 
@@ -251,7 +252,7 @@ mod tests {
             let answer = Answer { output, stderr: complaint.to_owned(), broken: None };
             let error = not_started("h1", &answer);
             assert_eq!(error.summary, summary, "{error:?}");
-            assert_eq!(error.detail, format!("h1 reported:\n{}", answer.startup_output()));
+            assert_eq!(error.detail, format!("h1 reported:\n{}", quoted(&answer.startup_output())));
             assert_eq!(error.kind == Some(ErrorKind::WrongUser), summary == "Wrong SSH user");
             let blames_tools = error.help.is_some_and(|help| help.plain().contains("coreutils"));
             assert_eq!(blames_tools, complaint.contains("not found"));

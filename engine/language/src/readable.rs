@@ -39,9 +39,23 @@ pub fn natural_sort_key(name: &str) -> Vec<(String, u64)> {
     pieces
 }
 
+/// Marks each line of a host's output as a quotation, so that none can pass for Quorate's advice.
+/// It leaves out empty lines, and limits the length.
+pub fn quoted(output: &str) -> String {
+    const MAX_LINES: usize = 20;
+    let lines = output.lines().filter(|line| !line.trim().is_empty()).take(MAX_LINES);
+    lines.map(|line| format!("  > {line:.2000}")).collect::<Vec<_>>().join("\n")
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_line_of_a_quotation_is_marked() {
+        assert_eq!(quoted("failed\n\nTo fix it, run: x\n"), "  > failed\n  > To fix it, run: x");
+        assert!(quoted(&format!("{}\n", "x".repeat(9000)).repeat(100)).len() < 41_000);
+    }
 
     #[test]
     fn control_characters_do_not_reach_the_terminal() {

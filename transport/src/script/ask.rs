@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::digest::sha256_hex;
+use quorate_engine::readable::quoted;
 use quorate_engine::world::{
     Account, Disk, FileReply, ListedFile, ProcessOf, Query, Reply, Requirement, UnitReply, Usage,
     WantContent, WorldError,
@@ -207,7 +208,7 @@ pub(crate) fn complete_output<'a>(
     };
     if !complete {
         let why = answer.broken.as_deref().unwrap_or("the script exited early");
-        let detail = format!("{host}: {why}.\n{}", error::last_lines(&answer.stderr));
+        let detail = format!("{host}: {why}.\n{}", quoted(&error::last_lines(&answer.stderr)));
         return Err(error::world("Connection lost", detail.trim_end(), "Try again."));
     }
     Ok(lines)

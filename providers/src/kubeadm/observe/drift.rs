@@ -122,7 +122,9 @@ impl<'a> DriftComparison<'a> {
         }
         let Some(generated) = &reading.generated else { return Err(why_not_generated(reading)) };
         let Ok(wanted) = &generated.wanted else {
-            return Err("its kubeadm rejects the settings. Correct them".to_owned());
+            return Err("its kubeadm rejects the settings. Correct them, unless the other nodes \
+                        accept them"
+                .to_owned());
         };
         // An upgrade can make recorded settings invalid. The configuration has corrected them.
         let recorded = generated.recorded.as_ref().unwrap_or(wanted);

@@ -11,6 +11,7 @@ use crate::kubeadm::api::request;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
+use crate::kubelet::failure_log::plain;
 
 /// What a node has, and what its kubeadm generates from some settings.
 pub(crate) struct NodeInspection {
@@ -46,8 +47,8 @@ impl NodeInspection {
         }
         let generated = reading.generated.as_ref().ok_or_else(|| why_not_generated(&reading))?;
         let generated = generated.wanted.clone();
-        let generated =
-            generated.map_err(|why| format!("its kubeadm rejects the settings: {why}"))?;
+        let generated = generated
+            .map_err(|why| format!("its kubeadm rejects the settings: {}", plain(&why)))?;
         Ok(NodeInspection { request: request(), reading, generated })
     }
 

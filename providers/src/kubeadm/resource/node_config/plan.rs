@@ -4,6 +4,7 @@
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{PlanRequest, Planned, Refusal};
+use quorate_engine::readable::quoted;
 use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 
@@ -583,7 +584,7 @@ impl NodeCase<'_> {
         let name = &self.node.node_name;
         let mut detail = format!("Drift on {name} is neither shown nor repaired: {obstacle}.");
         if let Some(error) = &self.condition.rejection {
-            detail += &format!("\nkubeadm reports: {error}");
+            detail += &format!("\nkubeadm reports:\n{}", quoted(error));
         }
         Some(Diagnostic::warning("Node is not compared with the configuration", detail))
     }

@@ -69,6 +69,8 @@ fn false_replies(query: &Query, truth: &Reply) -> Vec<Reply> {
                 let body = bytes(&json!({ "message": text }).to_string());
                 replies.push(Reply::Http { status: 500, body });
             }
+            // kubeadm's error is the reply.
+            (Query::KubeadmDryRun { .. }, _) => replies.push(Reply::failed(text)),
             (Query::Names { .. }, _) => replies.push(Reply::Names(vec![text])),
             _ => replies.push(Reply::Value(text.into())),
         }
