@@ -250,9 +250,12 @@ async fn destroy_says_that_snapshots_become_unreadable() {
 async fn settings_that_adopt_shows_are_those_that_affect_security() {
     let inputs = r#"cluster_configuration = { apiServer = { extraArgs = {
         oidc-issuer-url = "https://evil.example", v = "2"
-    } } }"#;
-    let cluster = running(&hcl("")).await;
+    } } }
+    encryption_keys   = ["identity", "key1"]
+    node_registration = { w1 = { kubelet_flags = { anonymous-auth = "true" } } }"#;
+    // Like an import, this plan changes nothing.
+    let cluster = running(&hcl(inputs)).await;
     let made = cluster.run(&hcl(inputs), Goal::Converge, NOW, false).await;
     let lines = kubernetes_access(&made.planning.unwrap().plan);
-    assert!(matches!(&lines[..], [line] if line.contains("https://evil.example")), "{lines:?}");
+    golden("kubernetes-adopted-settings", &(lines.join("\n") + "\n"));
 }

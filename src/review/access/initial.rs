@@ -29,8 +29,13 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
         (_, "kubelet_configuration") => {
             setting.key == "tlsCipherSuites" && are_strong_cipher_suites(value)
         }
-        // The first key exposes no Secret, and a node's first taints move no pod.
-        (_, "encryption_keys" | "taints") => true,
+        // The first key exposes no Secret, unless `identity` comes before it.
+        (_, "encryption_keys") => {
+            let first = setting.new.as_ref().and_then(|keys| keys.elements()?.first()?.as_str());
+            first != Some("identity")
+        }
+        // A node's first taints move no pod.
+        (_, "taints") => true,
         _ => false,
     }
 }

@@ -154,10 +154,11 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
     all
 }
 
-/// Describes the settings of Kubernetes in a plan that are not known to be routine.
+/// Describes all settings of Kubernetes after a plan that are not known to be routine.
 pub fn kubernetes_access(plan: &Plan) -> Vec<String> {
     let mut lines = Vec::new();
-    for comparison in Comparison::all(plan).iter().filter(|found| is_kubeadm(found.object)) {
+    for object in plan.objects.iter().filter(|object| is_kubeadm(object)) {
+        let comparison = &Comparison::with_defaults(plan, object);
         for setting in comparison.settings.iter().filter(|setting| !is_routine(comparison, setting))
         {
             let sentences = sentences::of(plan, comparison, setting).into_iter();

@@ -70,14 +70,27 @@ impl<'p> Comparison<'p> {
                 removes_block: !blocks.staying.contains(&block_of(&object.addr)),
                 settings: Vec::new(),
             };
-            let mut settings = comparison.attributes();
-            settings.retain(|setting| !derived::is_derived(&comparison, setting, &members));
+            let mut settings = comparison.own_attributes(&members);
             let inputs = comparison.module_inputs(plan).into_iter();
             settings.extend(inputs.filter(|input| !members.explain(input)));
             comparison.settings = settings;
             comparisons.push(comparison);
         }
         comparisons
+    }
+
+    /// Compares an object of a built-in module with the defaults of its type, even if the plan only
+    /// imports it.
+    pub fn with_defaults(plan: &'p Plan, object: &'p PlannedObject) -> Comparison<'p> {
+        let mut comparison = Comparison {
+            object,
+            baseline: Baseline::Defaults,
+            is_generated: true,
+            removes_block: false,
+            settings: Vec::new(),
+        };
+        comparison.settings = comparison.own_attributes(&derived::Members::of(plan));
+        comparison
     }
 
     /// Returns the resource type.
@@ -101,6 +114,13 @@ impl<'p> Comparison<'p> {
     /// Returns true if the state does not have the object yet.
     pub fn is_new(&self) -> bool {
         !matches!(self.baseline, Baseline::Own(_))
+    }
+
+    /// Returns the differing attributes, without those that only follow from another change.
+    fn own_attributes(&self, members: &derived::Members<'_>) -> Vec<Setting> {
+        let mut settings = self.attributes();
+        settings.retain(|setting| !derived::is_derived(self, setting, members));
+        settings
     }
 
     fn attributes(&self) -> Vec<Setting> {
