@@ -207,6 +207,7 @@ mod tests {
         let mut cluster = Kubernetes::empty(None);
         cluster.objects = Some(Ok([("cp0", "v1.33.4"), ("w0", "v1.32.1")].map(object).into()));
         let report = Ok(NodeReport {
+            machine_id: None,
             version: Some("1.34.3".to_owned()),
             api_server: None,
             certificates: Vec::new(),

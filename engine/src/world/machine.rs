@@ -34,7 +34,7 @@ impl Machine {
     }
 
     /// Returns the host name.
-    pub(crate) fn name(&self) -> Option<&str> {
+    pub fn name(&self) -> Option<&str> {
         self.connection["name"].as_str()
     }
 }

@@ -500,6 +500,13 @@ pub const CHECKS: &[Check] = &[
         run: node_checks::node_left_cordoned,
     },
     Check {
+        name: "worker_implausible",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A worker reports another machine's ID, or an unsupported kubelet version.",
+        run: node_checks::worker_implausible,
+    },
+    Check {
         name: "removed_node_restored",
         severity: Warning,
         in_plan: false,

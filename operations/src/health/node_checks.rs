@@ -3,6 +3,8 @@
 //! Each check has at most one finding for a cluster, in which nodes with the same fault share a
 //! line. So the report fits a screen, however many nodes there are.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_providers::kubeadm::observe::health::{NodePart, PartReadiness, PartVerdict};
@@ -168,16 +170,32 @@ pub(super) fn node_left_cordoned(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
         let cordoned = cluster.objects().iter().filter(|object| object.is_cordoned_by_quorate);
         let names: Vec<&str> = cordoned.map(|object| object.name.as_str()).collect();
-        if names.is_empty() {
-            return None;
-        }
+        let node = names.first()?;
         let detail = format!(
             "No new pods run on {}, because a reboot, an upgrade or a removal has not finished.",
             first_of(&names)
         );
-        let help = "Unless that command still runs, run it again. To give it up, run `kubectl \
-                    uncordon NODE` and `kubectl annotate node NODE quorate/cordoned-`.";
+        let help = format!(
+            "Unless that command still runs, run it again. To give it up, or if you have run none, \
+             run `kubectl uncordon {node}` and `kubectl annotate node {node} quorate/cordoned-`."
+        );
         Some(Problem::new("Kubernetes node is still cordoned", detail, help))
+    })
+}
+
+pub(super) fn worker_implausible(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut by_reason: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+        for (name, why) in cluster.implausible_workers() {
+            by_reason.entry(why).or_default().push(name);
+        }
+        let line =
+            |(why, names): (&String, &Vec<&str>)| format!("{}: it reports {why}.", first_of(names));
+        let lines: Vec<String> = by_reason.iter().take(MAX_LISTED).map(line).collect();
+        let help = "Check its address, /etc/machine-id and `kubelet --version`. If you cannot \
+                    explain the report, see docs/compromised-worker.md.";
+        (!lines.is_empty())
+            .then(|| Problem::new("Worker's report is implausible", lines.join("\n"), help))
     })
 }
 
@@ -193,9 +211,8 @@ pub(super) fn removed_node_returned(view: &View<'_>) -> Vec<Problem> {
         );
         let help = help!(
             "Keep pods away with `kubectl taint node {name} quarantine:NoExecute`, and follow \
-             docs/compromised-worker.md. If it is a lost machine that is back, `{}` cleans it up.\n\
+             docs/compromised-worker.md#watch-for-its-return.\n\
              If you have joined it on purpose, run: {}",
-            Quorate::Apply.scope(Scope::AsWritten),
             Quorate::StateRm.with(Argument::Address(addr.to_string()))
         );
         Some(Problem::new("Removed node is back", detail, help))

@@ -149,7 +149,7 @@ pub async fn report(patient: &dyn Look, request: Request) -> Report {
         !is_reported_with_member(host, expiry.as_ref().ok(), hosts, &observations)
     });
     let kubernetes =
-        join_all(kubernetes.into_iter().map(|cluster| cluster.query_runtimes(patient))).await;
+        join_all(kubernetes.into_iter().map(|cluster| cluster.query_for_status(patient))).await;
     let (outdated_nodes, unstartable_nodes) = tokio::join!(
         process_checks::find_outdated(patient, &kubernetes),
         process_checks::find_unstartable(patient, &kubernetes),

@@ -5,6 +5,8 @@ use quorate_engine::provider::Refusal;
 use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
 
+/// The number of minor versions by which a kubelet may be older than an API server.
+pub(crate) const MAX_KUBELET_LAG: u32 = 3;
 /// The longest version that is believed, with a vendor's suffix.
 pub(crate) const MAX_VERSION_LEN: usize = 64;
 

@@ -2,6 +2,7 @@
 //! what follows from that for the cluster.
 
 pub mod api_servers;
+mod implausible;
 mod outage;
 mod removed_nodes;
 
@@ -13,7 +14,8 @@ use quorate_engine::provider::host_checks::{ControlPlaneCondition, NodeCounts, S
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_engine::world::{
-    Host, Look, Query, Reply, Requirement, StartRequirement, WantContent, WorldError, join_all,
+    Host, Look, Machine, Query, Reply, Requirement, StartRequirement, WantContent, WorldError,
+    join_all,
 };
 
 use crate::attrs;
@@ -54,6 +56,8 @@ pub struct Kubernetes {
     pub untainted: Vec<String>,
     /// The nodes that an apply has removed.
     pub removed: Vec<RemovedNode>,
+    /// The machines in the state, with their IDs.
+    pub machines: Vec<Machine>,
     /// The Node objects, including those that Quorate does not manage, or why they could not be
     /// listed. `None` if no API server answers. A worker alone sees only its own.
     pub objects: Option<Result<Vec<NodeObject>, String>>,
@@ -83,6 +87,8 @@ pub struct NodeReport {
     pub certificates: Vec<NodeCertificate>,
     /// What works on it.
     pub health: NodeHealth,
+    /// The content of `/etc/machine-id`. Only `status` asks for it, and only a worker.
+    pub machine_id: Option<String>,
 }
 
 impl Kubernetes {
@@ -92,6 +98,7 @@ impl Kubernetes {
         for cluster in &mut clusters {
             let Some(addr) = &cluster.addr else { continue };
             cluster.removed = RemovedNode::all_in(&state.removed_nodes, &addr.module);
+            cluster.machines = state.machines.iter().cloned().collect();
         }
         clusters
     }
@@ -140,6 +147,7 @@ impl Kubernetes {
             nodes: Vec::new(),
             untainted: Vec::new(),
             removed: Vec::new(),
+            machines: Vec::new(),
             objects: None,
         }
     }
@@ -198,10 +206,11 @@ impl Kubernetes {
         self
     }
 
-    /// Asks the runtime of each node that counts as ready. The kubelet reports a stopped one only
-    /// after half a minute.
-    pub async fn query_runtimes(mut self, look: &dyn Look) -> Kubernetes {
+    /// Adds what a plan finds out in its own way: the ID of each worker, and whether the runtime of
+    /// each ready node runs. The kubelet reports a stopped one only after half a minute.
+    pub async fn query_for_status(mut self, look: &dyn Look) -> Kubernetes {
         join_all(self.nodes.iter_mut().map(|node| node.query_runtime(look))).await;
+        join_all(self.nodes.iter_mut().map(|node| node.query_machine_id(look))).await;
         self
     }
 
@@ -359,7 +368,8 @@ impl ReportedNode {
             Some(readiness) => Some(readiness.clone()),
         };
         let version = manifest.as_deref().and_then(version::version_in);
-        Ok(NodeReport { version, api_server, certificates: certificates::parse(&replies), health })
+        let certificates = certificates::parse(&replies);
+        Ok(NodeReport { version, api_server, certificates, health, machine_id: None })
     }
 
     async fn query_runtime(&mut self, look: &dyn Look) {

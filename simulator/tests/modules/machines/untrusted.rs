@@ -109,11 +109,26 @@ async fn worker_cannot_pass_for_another_machine() {
     let cluster = Cluster::running().await;
     let facts = cluster.host("cp1").world().facts.clone().unwrap();
     set_fact(&cluster.host("worker0"), "machine_id", facts.attr("machine_id").unwrap().clone());
+    let reported = finding(&status(&cluster.bench).await, "worker_implausible");
+    assert!(reported.contains("worker0: it reports the machine ID of cp1"), "{reported}");
 
     cluster.apply(&without(&["cp1"])).await.unwrap();
 
     assert_eq!(cluster.host("worker0").world().done, []);
     assert_eq!(cluster.host("cp1").world().text("/etc/kubernetes/pki/ca.key"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_names_a_worker_with_an_unsupported_kubelet() {
+    for (version, is_named) in
+        [("v1.20.0-x", true), ("v1.99.0", true), ("?", true), ("v1.31.0", false)]
+    {
+        let cluster = Cluster::running().await;
+        let lie = ("worker0", "/status/nodeInfo/kubeletVersion", version.into());
+        cluster.simulation.kubernetes(|api| api.forged.push(lie));
+        let reported = finding(&status(&cluster.bench).await, "worker_implausible");
+        assert_eq!(reported.contains("worker0"), is_named, "{version}: {reported}");
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,10 +4,7 @@ use quorate_engine::diag::Diagnostic;
 
 use super::versions::NodeVersions;
 use crate::kube_formats::version::{KubernetesVersion, minor_of};
-use crate::kubeadm::spec::version::release_of;
-
-/// The number of minor versions by which a kubelet may be older than an API server.
-const MAX_KUBELET_LAG: u32 = 3;
+use crate::kubeadm::spec::version::{MAX_KUBELET_LAG, release_of};
 
 /// Refuses a `wanted` version that the node `name` cannot reach from the ones that it has.
 pub(crate) fn check_node(
