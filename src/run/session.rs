@@ -224,7 +224,8 @@ fn unfinished(state: &State) -> Option<Diagnostic> {
         }
         let hosts: Vec<_> = state.hosts(&registry()).collect();
         if work.still_applies(&hosts, crate::keys::identity::now()) {
-            lines.push(format!("  quorate {operation}: {work}"));
+            // The record lacks the names of the machines. As a command, it would mean all of them.
+            lines.push(format!("  {}: {work}", operation.replace(" -target=", " in ")));
         }
     }
     if lines.is_empty() {
