@@ -24,6 +24,9 @@ pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
         if error.kind == Some(ErrorKind::WorkerLeftOut) {
             lines.push(format!("{address} is left out, because its report would stop the plan."));
             lines.extend(held_back.iter().cloned());
+            lines.push(format!(
+                "Repair {host}. If you cannot explain its report, see docs/compromised-worker.md."
+            ));
             continue;
         }
         lines.push(match objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {

@@ -15,7 +15,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
-use crate::diag::Diagnostic;
+use crate::diag::{Diagnostic, ErrorKind};
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
 use crate::provider::machines::Disruption;
 use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
@@ -347,6 +347,11 @@ pub struct UnreachableHost {
 }
 
 impl UnreachableHost {
+    /// Returns true for a worker that responds, but whose report would have refused the plan.
+    pub fn is_left_out(&self) -> bool {
+        self.error.kind == Some(ErrorKind::WorkerLeftOut)
+    }
+
     /// Returns the message for the user of a plan with these options.
     pub fn diagnostic(&self, options: &PlanOptions) -> Diagnostic {
         let mut diagnostic = self.error.diagnostic();

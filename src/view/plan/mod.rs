@@ -8,7 +8,7 @@ pub(super) mod tests;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 
-use quorate_engine::plan::Plan;
+use quorate_engine::plan::{Plan, UnreachableHost};
 use quorate_engine::scope::{Extent, Goal};
 
 use super::page::{Page, Tone, ViewOptions};
@@ -134,7 +134,9 @@ fn write_unreached(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
     if rows.is_empty() {
         return Ok(());
     }
-    page.line_after_gap(page.paint(Tone::Bold, "Unreachable hosts:"))?;
+    let is_left_out = plan.unreached.iter().any(UnreachableHost::is_left_out);
+    let heading = if is_left_out { "Hosts that are left out:" } else { "Unreachable hosts:" };
+    page.line_after_gap(page.paint(Tone::Bold, heading))?;
     page.rows(&rows)?;
     page.gap()?;
     page.prose(

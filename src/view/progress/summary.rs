@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::apply::Outcome;
-use quorate_engine::diag::ErrorKind;
 use quorate_engine::plan::UnreachableHost;
 
 use crate::review::{counts_done, held_back};
@@ -111,7 +110,7 @@ pub fn headline(command: Command, outcome: &Outcome) -> String {
     let result = match (outcome.interrupted, outcome.is_complete()) {
         (true, _) => "interrupted.",
         (false, true) if outcome.unreached.is_empty() => "complete!",
-        (false, true) if outcome.unreached.iter().all(is_left_out) => {
+        (false, true) if outcome.unreached.iter().all(UnreachableHost::is_left_out) => {
             "incomplete: a worker is left out."
         }
         (false, true) if outcome.unreached.len() == 1 => "incomplete: a host is unreachable.",
@@ -146,8 +145,4 @@ fn write_list(
         page.line_after_gap(title)?;
     }
     rows.try_for_each(|row| page.line(format!("  {}", clean(&row))))
-}
-
-fn is_left_out(host: &UnreachableHost) -> bool {
-    host.error.kind == Some(ErrorKind::WorkerLeftOut)
 }
