@@ -75,6 +75,7 @@ fn is_removed_and_noticed_when_it_returns(reader: &mut Reader) {
     lab::lab(&["off", "h6"]);
     let removed = reader.follow_and_apply("compromised-worker.md#remove-the-worker");
     assert_contains(&removed, "cannot revoke");
+    reader.follow("compromised-worker.md#change-the-secrets");
 
     lab::lab(&["boot", "h6"]);
     lab::lab(&["ready", "h6"]);
