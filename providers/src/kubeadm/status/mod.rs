@@ -98,7 +98,7 @@ impl Kubernetes {
         for cluster in &mut clusters {
             let Some(addr) = &cluster.addr else { continue };
             cluster.removed = RemovedNode::all_in(&state.removed_nodes, &addr.module);
-            cluster.machines = state.machines.iter().cloned().collect();
+            cluster.machines = state.machines.to_vec();
         }
         clusters
     }
