@@ -1,6 +1,6 @@
 //! `kubeadm_join`: a worker or control plane node of a `kubeadm_cluster`.
 //!
-//! A node joins with a certificate for its own name ([`discovery`]), whose key is generated at
+//! A node joins with a certificate for its own name (`discovery.rs`), whose key is generated at
 //! apply time and never appears in the state, a plan or a command line. A control plane node gets
 //! the keys from the state, and the declared files. kubeadm reads the settings from the cluster, so
 //! the declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`).
