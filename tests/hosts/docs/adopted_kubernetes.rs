@@ -81,7 +81,7 @@ fn adoption_restarts_nothing(cluster: &mut SharedCluster) {
     assert_eq!(running(), before);
     assert_contains(&output, "No changes");
     let taken = output.split_once("These settings were taken from the cluster").unwrap().1;
-    assert_contains(taken, "audit-policy-file");
+    assert_contains(taken, "audit-policy.yaml");
     assert_eq!(unwrapped(&output).contains("A second node"), before.len() == 1);
 
     let key = lab::on("h1", &format!("grep -o '[A-Za-z0-9+/]*=' {ENCRYPTION_FILE}"));
