@@ -14,8 +14,11 @@ module "etcd" {
 }
 
 module "preparation" {
-  source = "builtin:host-preparation"
-  hosts  = module.kubernetes.hosts
+  source              = "builtin:host-preparation"
+  hosts               = module.kubernetes.hosts
+  containerd_version  = "2.3.8"
+  runc_version        = "1.6.1"
+  cni_plugins_version = "1.10.0"
 }
 
 module "kubernetes" {
@@ -25,7 +28,7 @@ module "kubernetes" {
   nodes                  = local.machines
   node_registration      = { nodes = { taints = [] } } # the nodes take pods
   control_plane_endpoint = "10.0.0.100:6443"
-  kubernetes_version     = "1.34.3"
+  kubernetes_version     = "1.37.3"
   encryption_keys        = ["key1"]
 
   # The locals are in hardening.hcl.

@@ -3,7 +3,14 @@ output "ca_certificate_pem" {
   description = "The Kubernetes cluster's CA certificate."
 }
 
+# A private registry may have only the tag that kubeadm lists (`PauseVersion` in its constants).
+locals {
+  minor_version = try(tonumber(split(".", var.kubernetes_version)[1]), 99)
+  pause_tag     = local.minor_version < 31 ? "3.9" : local.minor_version < 34 ? "3.10" : local.minor_version < 36 ? "3.10.1" : "3.10.2"
+  sandbox_image = "${try(coalesce(var.cluster_configuration.imageRepository), "registry.k8s.io")}/pause:${local.pause_tag}"
+}
+
 output "hosts" {
-  value       = local.hosts
-  description = "A map from the name of each node and worker to its data.host."
+  value       = { for name, host in local.hosts : name => merge(host, { sandbox_image = local.sandbox_image }) }
+  description = "A map from the name of each node and worker to its data.host, with the `sandbox_image` that `host-preparation` gives its runtime."
 }

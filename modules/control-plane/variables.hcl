@@ -89,11 +89,11 @@ variable "hosts" {
 variable "kubernetes_version" {
   type        = string
   default     = null
-  description = "The Kubernetes release, such as 1.34.3. Quorate installs its kubeadm, kubelet and kubectl on all nodes, and raising it upgrades the cluster. If null, you install and upgrade them."
+  description = "The Kubernetes release, such as 1.37.3. Quorate installs its kubeadm, kubelet and kubectl on all nodes, and raising it upgrades the cluster. If null, you install and upgrade them."
 
   validation {
     condition     = var.kubernetes_version == null ? true : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", var.kubernetes_version))
-    error_message = "kubernetes_version must be an exact release, such as 1.34.3."
+    error_message = "kubernetes_version must be an exact release, such as 1.37.3."
   }
 }
 

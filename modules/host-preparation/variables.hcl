@@ -12,17 +12,72 @@ variable "modules" {
 variable "sysctls" {
   type = map(string)
   default = {
+    "fs.inotify.max_user_instances"       = "8192"
+    "fs.inotify.max_user_watches"         = "1048576"
     "net.bridge.bridge-nf-call-iptables"  = "1"
     "net.bridge.bridge-nf-call-ip6tables" = "1"
     "net.ipv4.ip_forward"                 = "1"
   }
-  description = "The kernel parameters to set."
+  description = "The kernel parameters to set. All pods of a node share the limits of inotify, whose defaults are too low for that."
+}
+
+variable "containerd_version" {
+  type        = string
+  default     = null
+  description = "The release of containerd, such as 2.3.8. Quorate installs it on each host that has no container runtime, and raising it upgrades those hosts one at a time. If null, you install the runtime."
+
+  validation {
+    condition     = (var.containerd_version == null) == (var.runc_version == null) && (var.containerd_version == null) == (var.cni_plugins_version == null)
+    error_message = "Set containerd_version, runc_version and cni_plugins_version together."
+  }
+  validation {
+    condition     = var.containerd_version == null || length([for name in var.packages : name if can(regex("^(containerd|cri-o|docker|moby)", name))]) == 0
+    error_message = "packages has a container runtime too. Declare the runtime in only one way."
+  }
+  validation {
+    condition     = var.containerd_version == null || try(var.runtime.service, "containerd.service") == "containerd.service"
+    error_message = "runtime configures another service than containerd.service. Remove the three versions."
+  }
+}
+
+variable "runc_version" {
+  type        = string
+  default     = null
+  description = "The release of runc, such as 1.6.1."
+}
+
+variable "cni_plugins_version" {
+  type        = string
+  default     = null
+  description = "The release of the standard CNI plugins, such as 1.10.0. A host with its own runtime gets those that it lacks."
+}
+
+variable "runtime_mirror" {
+  type        = string
+  default     = null
+  description = "A base URL or a local directory to fetch those three releases from instead of github.com. It contains OWNER/PROJECT/releases/download/vVERSION, with the official files."
+
+  validation {
+    condition     = var.runtime_mirror == null || var.containerd_version != null
+    error_message = "runtime_mirror requires containerd_version."
+  }
+}
+
+variable "proxy" {
+  type        = object({ http_proxy = optional(string), https_proxy = optional(string), no_proxy = optional(string) })
+  default     = null
+  description = "The proxy for Quorate's containerd and for the package manager. A URL with a password is sensitive."
+
+  validation {
+    condition     = var.proxy == null ? true : alltrue([for value in values(var.proxy) : value == null ? true : can(regex("^[\\[\\]A-Za-z0-9._~:/,*@%+=-]*$", value))])
+    error_message = "A value may contain no spaces or quotes. Percent-encode the special characters of a password."
+  }
 }
 
 variable "packages" {
   type        = list(string)
   default     = []
-  description = "Additional packages, whose repositories must already be configured. Unless they include a container runtime, a host that has none gets containerd."
+  description = "Additional packages, whose repositories must already be configured.  They are installed with apt or dnf."
 }
 
 variable "package_versions" {

@@ -37,7 +37,7 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 17] = [
+const DECLARATIONS: [Declaration; 18] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::KubernetesRelease, "control-plane", "host_directory", "staged"),
@@ -53,6 +53,7 @@ const DECLARATIONS: [Declaration; 17] = [
     (BuiltinBlock::HostPreparation, "host-preparation", "host_kernel", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "container_runtime", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_package", "this"),
+    (BuiltinBlock::HostPreparation, "host-preparation", "host_file", "proxy"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_file", "runtime"),
     (BuiltinBlock::HostPreparation, "host-preparation", "systemd_service", "runtime"),
 ];

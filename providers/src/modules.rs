@@ -50,7 +50,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "stacked.hcl",
             "variables.hcl"
         ),
-        module!("host-preparation", "main.hcl", "variables.hcl"),
+        module!("host-preparation", "main.hcl", "runtime.hcl", "variables.hcl"),
     ])
 }
 

@@ -20,10 +20,11 @@ use crate::{etcd, host, kubeadm};
 /// `quorate_operations::registry`, which adds the checks that query hosts.
 pub fn resource_types() -> Registry {
     let mut registry = Registry::default();
+    for product in Product::ALL {
+        registry.data_source(Arc::new(ReleaseData::new(product, Arc::default())));
+    }
     registry
         .data_source(Arc::new(host::data::HostData))
-        .data_source(Arc::new(ReleaseData::new(Product::Etcd, Arc::default())))
-        .data_source(Arc::new(ReleaseData::new(Product::Kubernetes, Arc::default())))
         .resource(Arc::new(host::file::HostFile))
         .resource(Arc::new(host::directory::HostDirectory))
         .resource(Arc::new(host::kernel::HostKernel))

@@ -3,7 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::state::rfc3339;
 use serde::Deserialize;
+
+/// The version of Kubernetes that `quorate init` pins.
+pub const DEFAULT_KUBERNETES_VERSION: &str = "1.37.3";
+/// The summary of the warnings about a Kubernetes release that gets no more fixes.
+pub const OUT_OF_SUPPORT: &str = "Kubernetes release is out of support";
 
 /// The embedded `releases.yaml`, which cites the source of each value.
 pub static RELEASES: LazyLock<Releases> =
@@ -24,8 +31,48 @@ pub struct Releases {
     pub later_kubernetes: String,
     /// The last day of support as `YYYY-MM-DD`, by Kubernetes minor version.
     pub kubernetes_support: BTreeMap<u32, String>,
+    /// The last day of support as `YYYY-MM-DD`, by major and minor version of containerd.
+    pub containerd_support: BTreeMap<u32, BTreeMap<u32, String>>,
     /// The oldest external etcd that kubeadm accepts, by minor version and first patch.
     pub external_etcd: BTreeMap<u32, BTreeMap<u32, String>>,
+}
+
+impl Releases {
+    /// Describes a minor version of Kubernetes whose support has ended at the Unix time `now`, to
+    /// complete a sentence.
+    pub fn unsupported_kubernetes(&self, minor: u32, now: i64) -> Option<String> {
+        let end = end_of_support(&self.kubernetes_support, minor, now)?;
+        Some(format!(
+            "Kubernetes 1.{minor}, whose support ended {end}. It gets no more security fixes."
+        ))
+    }
+
+    /// Like [`Releases::unsupported_kubernetes`], for a version of containerd such as `1.6.20~ds1`.
+    pub fn unsupported_containerd(&self, version: &str, now: i64) -> Option<String> {
+        let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
+        let (major, minor) = (numbers.next()??, numbers.next()??);
+        let end = end_of_support(self.containerd_support.get(&major)?, minor, now)?;
+        Some(format!("containerd {major}.{minor}, whose support ended {end}"))
+    }
+
+    /// Warns about the minor version of a cluster that does not exist yet, if it is out of support.
+    pub fn new_cluster_out_of_support(&self, minor: u32, now: i64) -> Option<Diagnostic> {
+        let detail = format!("The cluster would run {}", self.unsupported_kubernetes(minor, now)?);
+        let help = format!(
+            "Set `kubernetes_version = \"{DEFAULT_KUBERNETES_VERSION}\"` or later before the first \
+             apply. Afterward, an upgrade takes one minor version at a time."
+        );
+        Some(Diagnostic::warning(OUT_OF_SUPPORT, detail).help(help))
+    }
+}
+
+/// Returns `on DAY` or `before DAY` if the support of a minor version has ended.
+fn end_of_support(last_days: &BTreeMap<u32, String>, minor: u32, now: i64) -> Option<String> {
+    // A release that is older than the table has lost its support before the first entry.
+    let (listed, last_day) = last_days.range(minor..).next()?;
+    let today = format!("{:.10}", rfc3339(now));
+    let when = if *listed == minor { "on" } else { "before" };
+    (today > *last_day).then(|| format!("{when} {last_day}"))
 }
 
 /// A minor version of etcd.
@@ -54,4 +101,37 @@ pub struct Advisory {
     pub fixed: Vec<String>,
     /// True if an affected release is refused, and not only warned about.
     pub is_refused: bool,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::downloads::Product;
+    use crate::kube_formats::version::minor_of;
+
+    /// The release checklist moves `updated` to the day of the release.
+    #[test]
+    fn default_releases_have_six_months_of_support_left() {
+        let later = RELEASES.updated + 183 * 24 * 60 * 60;
+        let minor = minor_of(DEFAULT_KUBERNETES_VERSION).unwrap();
+        assert!(RELEASES.kubernetes_support.contains_key(&minor));
+        assert_eq!(RELEASES.unsupported_kubernetes(minor, later), None);
+        let containerd = Product::Containerd.default_version();
+        assert_eq!(RELEASES.unsupported_containerd(containerd, later), None);
+    }
+
+    #[test]
+    fn support_of_containerd_is_not_in_the_order_of_its_versions() {
+        for (version, has_ended) in [
+            ("1.4.13", true),
+            ("1.6.20~ds1", true),
+            ("2.0.7", false),
+            ("2.2.1", true),
+            ("2.9.0", false),
+            ("unknown", false),
+        ] {
+            let described = RELEASES.unsupported_containerd(version, RELEASES.updated);
+            assert_eq!(described.is_some(), has_ended, "{version}");
+        }
+    }
 }

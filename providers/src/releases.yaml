@@ -81,3 +81,8 @@ kubernetes_support:
   35: "2027-02-28"
   36: "2027-06-28"
   37: "2027-10-28"
+
+# The same for containerd, from its RELEASES.md. Where that names only a month, this is its end.
+containerd_support:
+  1: {6: "2025-08-23", 7: "2026-09-30"}
+  2: {0: "2027-03-31", 1: "2026-07-03", 2: "2026-11-06", 3: "2028-04-30", 4: "2027-05-16"}

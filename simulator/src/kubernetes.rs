@@ -33,6 +33,8 @@ const BODY_LIMIT: usize = 32 << 20;
 pub struct Kubernetes {
     /// True if no host has a route to the endpoint.
     pub is_endpoint_down: bool,
+    /// The registries to which no host has a route.
+    pub unreachable_registries: Vec<&'static str>,
     /// True if no node has a pod network.
     pub lacks_cni: bool,
     /// The number of Node objects that have no host.
@@ -66,6 +68,7 @@ struct Node {
     is_control_plane: bool,
     has_kubelet: bool,
     kubelet_version: Option<String>,
+    containerd_version: Option<String>,
     api_server_version: Option<String>,
     /// The address that its API server advertises.
     address: Option<String>,
@@ -121,6 +124,7 @@ impl Kubernetes {
             name: name.trim().to_owned(),
             has_kubelet: has_kubelet(world),
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
+            containerd_version: containerd_version(world).map(str::to_owned),
             api_server_version: upgrade::api_server_version(world),
             address: flag_in(manifest(world, API_SERVER), "advertise-address").map(str::to_owned),
             has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
@@ -203,6 +207,16 @@ impl Inner {
                     false => Connection::Open,
                 };
                 Some(Reply::Connections(vec![connection]))
+            }
+            Query::Connections { to } if to.iter().all(|(_, port)| *port == 443) => {
+                let connect = |(registry, _): &(String, u16)| {
+                    if self.kubernetes.unreachable_registries.contains(&registry.as_str()) {
+                        Connection::Failed("Connection timed out".to_owned())
+                    } else {
+                        Connection::Open
+                    }
+                };
+                Some(Reply::Connections(to.iter().map(connect).collect()))
             }
             Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {
                 if has_kubelet(world) { None } else { Some(Reply::Absent) }
@@ -309,6 +323,10 @@ impl Inner {
             if let Some(version) = &node.kubelet_version {
                 object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
             }
+            if let Some(version) = &node.containerd_version {
+                object["status"]["nodeInfo"]["containerRuntimeVersion"] =
+                    format!("containerd://{version}").into();
+            }
             if node.is_control_plane && node.registration == Registration::Kubeadm {
                 object["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
             }
@@ -362,6 +380,10 @@ fn lease_time() -> i64 {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let shifted = Instant::now() + Duration::from_secs(1_000_000_000);
     i64::try_from((shifted - *ORIGIN).as_secs()).unwrap_or_default()
+}
+
+fn containerd_version(world: &World) -> Option<&str> {
+    world.facts.as_ref()?.attr("containerd_version")?.as_str()
 }
 
 fn node_object(name: &str, (status, message): (&str, &str), has_disk_pressure: bool) -> Json {

@@ -1,7 +1,7 @@
 //! Simulates what a rollout does to pods: cordons, evictions, a disruption budget and containerd.
 //!
-//! containerd exits if it starts with the word `broken` in its configuration, and runs without its
-//! CRI plugin with `no-cri`.
+//! containerd exits if it starts with the word `broken` in its configuration or its binary, and
+//! runs without its CRI plugin with `no-cri`.
 
 use std::collections::BTreeMap;
 
@@ -154,7 +154,8 @@ impl Workload {
         if self.runtime_starts.insert(host.to_owned(), starts) == Some(starts) {
             return;
         }
-        if config.contains("broken")
+        let binary = world.text("/usr/local/bin/containerd").unwrap_or_default();
+        if (config.contains("broken") || binary.contains("broken"))
             && let Some(Some(unit)) = world.units.get_mut(RUNTIME)
         {
             unit.active = "failed".to_owned();

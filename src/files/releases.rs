@@ -27,7 +27,7 @@ pub fn store(environment: &Environment) -> ReleaseStore {
 
 /// Returns the releases in the lock file, for the commands that review a configuration. For them, a
 /// mirror without a grant is a verdict on the configuration.
-pub fn locked(environment: &Environment) -> [LockedReleaseData; 2] {
+pub fn locked(environment: &Environment) -> [LockedReleaseData; Product::ALL.len()] {
     let environment = environment.clone();
     let permit = move |product, mirror: &str| {
         let checked = check_mirror(&environment, product, mirror);

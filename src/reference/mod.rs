@@ -28,11 +28,14 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 22] = examples![
+const EXAMPLES: [(&str, &str); 25] = examples![
     "container_runtime",
+    "data.cni_plugins_release",
+    "data.containerd_release",
     "data.etcd_release",
     "data.host",
     "data.kubernetes_release",
+    "data.runc_release",
     "etcd_cluster",
     "etcd_service",
     "etcd_static_pod",

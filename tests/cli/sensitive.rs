@@ -19,10 +19,11 @@ use super::saved::{path, refused, succeeds, text};
 
 const MARKER: &str = "hunter2";
 const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = true\n}\n";
-/// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key and
-/// `member_settings`, which is not stored.
+/// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key,
+/// `member_settings`, which is not stored, and the runtime, which needs downloads.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 13] = [
+const ACCEPTED: [&str; 14] = [
+    "container_runtime.restart_on",
     "etcd_service.extra_args",
     "etcd_static_pod.extra_args",
     "etcd_static_pod.extra_envs",

@@ -171,6 +171,7 @@ async fn inputs_of_the_control_plane_leave_a_trace() {
 
 #[tokio::test(start_paused = true)]
 async fn inputs_of_the_host_preparation_leave_a_trace() {
-    let inputs = r#"hosts = { a = data.host.fake["infra0"] }; packages = ["kubelet"]"#;
+    let inputs = r#"hosts = { a = data.host.fake["infra0"] }; packages = ["kubelet"]
+        containerd_version = "2.3.8"; runc_version = "1.6.1"; cni_plugins_version = "1.10.0""#;
     check("host-preparation", inputs, "", "host-preparation").await;
 }

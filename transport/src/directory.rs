@@ -170,6 +170,7 @@ impl Directory {
             | Query::Clock
             | Query::Connections { .. }
             | Query::Firewalls
+            | Query::Inventory { .. }
             | Query::Http { .. }
             | Query::Api { .. } => Ok(Reply::Absent),
         }

@@ -6,6 +6,7 @@
 pub mod account;
 mod batching;
 mod binary_cache;
+mod compression;
 pub mod connection;
 pub mod directory;
 pub mod directory_owners;
@@ -81,6 +82,7 @@ pub struct Hosts {
     /// The hosts that this run has locked.
     locked: tokio::sync::Mutex<Vec<Host>>,
     binaries: Arc<BinaryCache>,
+    compressor: Arc<compression::Compressor>,
     api: Option<Arc<dyn ServiceApi>>,
     login: Option<Arc<Login>>,
     permit: Option<Box<Permit>>,
@@ -204,6 +206,7 @@ impl Hosts {
             root: root.unwrap_or_default(),
             binaries: self.binaries.clone(),
             files: Default::default(),
+            compressor: self.compressor.clone(),
         };
         Ok(match transport {
             Transport::Directory => Arc::new(Directory::open(&scripts.name, &scripts.root)?),

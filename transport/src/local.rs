@@ -12,6 +12,7 @@ use tokio::net::TcpStream;
 use tokio::process::Command;
 use zeroize::Zeroizing;
 
+use super::compression::CompressedFile;
 use super::error;
 use super::machine::{Answers, Machine, Stream};
 use super::script::{Answer, Request, Scripts, act, arguments, inline_arguments};
@@ -140,23 +141,55 @@ async fn send(request: &Request, stdin: &mut (impl AsyncWrite + Unpin)) -> io::R
     let mut sent = 0;
     for (offset, file) in &request.files {
         stdin.write_all(&request.input[sent..*offset]).await?;
-        let mut bytes = tokio::fs::File::open(&file.path).await?.take(file.size);
-        let mut done = 0;
-        let mut chunk = Zeroizing::new(vec![0; UPLOAD_CHUNK]);
-        while done < file.size {
-            // If the file has shrunk, the host would read the following input as part of it.
-            let length @ 1.. = bytes.read(&mut chunk).await? else {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            };
-            stdin.write_all(&chunk[..length]).await?;
-            done += length as u64;
+        let report = |done: u64| {
             for tracker in &request.trackers {
                 tracker.send_modify(|progress| progress.upload = Some((file.clone(), done)));
             }
+        };
+        match request.compressed.get(&file.sha256) {
+            Some(compressed) => send_compressed(file, compressed, stdin, report).await?,
+            None => send_file(file, stdin, report).await?,
         }
         sent = *offset;
     }
     stdin.write_all(&request.input[sent..]).await
+}
+
+async fn send_file(
+    file: &LocalFile,
+    stdin: &mut (impl AsyncWrite + Unpin),
+    report: impl Fn(u64),
+) -> io::Result<()> {
+    let mut bytes = tokio::fs::File::open(&file.path).await?.take(file.size);
+    let mut done = 0;
+    let mut chunk = Zeroizing::new(vec![0; UPLOAD_CHUNK]);
+    while done < file.size {
+        // If the file has shrunk, the host would read the following input as part of it.
+        let length @ 1.. = bytes.read(&mut chunk).await? else {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        };
+        stdin.write_all(&chunk[..length]).await?;
+        done += length as u64;
+        report(done);
+    }
+    Ok(())
+}
+
+/// Reports the progress in bytes of the `original`.
+async fn send_compressed(
+    original: &LocalFile,
+    compressed: &CompressedFile,
+    stdin: &mut (impl AsyncWrite + Unpin),
+    report: impl Fn(u64),
+) -> io::Result<()> {
+    let mut done = 0;
+    let mut chunk = vec![0; UPLOAD_CHUNK];
+    while let length @ 1.. = compressed.read_at(&mut chunk, done)? {
+        stdin.write_all(&chunk[..length]).await?;
+        done += length as u64;
+        report(original.size.saturating_mul(done) / compressed.size);
+    }
+    Ok(())
 }
 
 /// The output exceeded the size limit.
@@ -191,6 +224,7 @@ mod tests {
         let request = Request {
             input: Zeroizing::default(),
             files: Vec::new(),
+            compressed: Default::default(),
             trackers: Vec::new(),
             limit: Duration::from_secs(60),
         };

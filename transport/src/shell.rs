@@ -2,10 +2,10 @@
 
 use quorate_engine::world::{Op, Query, Reply, Requirement, StepResults, Tracker, WorldError};
 
-use super::error;
 use super::machine::Answers;
 use super::script::start::{self, Inspection, PodSettings};
 use super::script::{Answer, Request, Scripts, act, ask};
+use super::{compression, error};
 
 /// Bounds the round trips of an inspection. The longest chain of files that name each other is
 /// shorter, and what remains unread counts as unknown.
@@ -92,8 +92,14 @@ impl Scripts {
         trackers: Vec<Tracker>,
     ) -> Result<Answer, WorldError> {
         let ops: Vec<&Op> = objects.iter().flatten().collect();
-        let pods = self.inspect(shell, |host| PodSettings::of(host, &ops)).await?;
-        shell.run(Request { trackers, ..act::request(self, objects, &pods) }).await
+        let large_files: Vec<_> = ops.iter().copied().filter_map(compression::candidate).collect();
+        let judge = |host: &Inspection| {
+            (PodSettings::of(host, &ops), !large_files.is_empty() && host.has_command("gzip"))
+        };
+        let (pods, can_unpack) = self.inspect(shell, judge).await?;
+        let compressed =
+            self.compressor.compress(if can_unpack { &large_files } else { &[] }).await;
+        shell.run(Request { trackers, ..act::request(self, objects, &pods, &compressed) }).await
     }
 
     /// Runs the steps of those objects that have no outcome yet.

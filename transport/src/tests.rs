@@ -211,6 +211,7 @@ fn failed_listing_is_an_error() {
         root: prefix,
         binaries: Arc::default(),
         files: Default::default(),
+        compressor: Arc::default(),
     };
     let queries = ["/data", "/none"].map(|path| Query::Names { path: path.into() });
     let [option, boot] = arguments(false);
@@ -540,8 +541,10 @@ fn file_renamed_onto_a_staged_file_keeps_its_owner_and_mode() {
         root: prefix,
         binaries: Arc::default(),
         files: Default::default(),
+        compressor: Arc::default(),
     };
-    let input = super::script::act::request(&scripts, &[vec![op]], &Default::default()).input;
+    let (pods, compressed) = Default::default();
+    let input = super::script::act::request(&scripts, &[vec![op]], &pods, &compressed).input;
     let (script, content) = input.split_at(input.len() - "content.\n".len());
     let mut sh = Command::new("sh");
     sh.args(super::script::arguments(false)).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -946,4 +949,41 @@ async fn file_that_is_read_again_has_its_current_content() {
         assert_eq!(always.content.as_deref(), Some(text.as_bytes()));
         assert_eq!(never.content, None);
     }
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn compressed_executable_arrives_among_other_files() {
+    let root = tempfile::tempdir().unwrap();
+    let source = tempfile::NamedTempFile::new().unwrap();
+    let bytes: Vec<u8> = (0..251).cycle().take(3 << 20).collect();
+    std::fs::write(&source, &bytes).unwrap();
+    let file = super::local::local_file(source.path()).unwrap();
+    let upload = |path: &str, mode: u32| {
+        let mut op = write(path, mode, b"", Expect::Anything);
+        let Op::WriteFile { content, .. } = &mut op else { panic!("not a write") };
+        *content = Content::File(file.clone());
+        op
+    };
+    assert!(super::compression::candidate(&upload("/snapshot", 0o600)).is_none());
+    let compressed = super::compression::Compressor::default().compress(&[&file]).await;
+    assert!(compressed[&file.sha256].size < file.size / 10);
+
+    let ops = vec![upload("/a", 0o755), write("/b", 0o644, b"b", Expect::Anything)];
+    let acted = hosts().act(&host(Transport::Local, root.path()), ops).await;
+    assert_eq!(acted.failed, None);
+    assert_eq!(std::fs::read(root.path().join("a")).unwrap(), bytes);
+    assert_eq!(std::fs::read(root.path().join("b")).unwrap(), b"b");
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn inventory_has_the_size_of_the_machine_and_its_missing_tools() {
+    let root = tempfile::tempdir().unwrap();
+    let tools = ["sh", "no-such-tool"].map(str::to_owned).into();
+    let query = Query::Inventory { tools, modules: Vec::new() };
+    let replies = hosts().ask(&host(Transport::Local, root.path()), vec![query]).await.unwrap();
+    let [Reply::Inventory(inventory)] = &replies[..] else { panic!("{replies:?}") };
+    assert!(inventory.cpus >= Some(1) && inventory.memory_mib >= Some(1), "{inventory:?}");
+    assert_eq!(inventory.missing_tools, ["no-such-tool"]);
 }

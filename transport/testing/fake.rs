@@ -191,6 +191,8 @@ pub struct World {
     pub http: BTreeMap<String, Reply>,
     /// The response to [`Query::Facts`], if any.
     pub facts: Option<Value>,
+    /// The response to [`Query::Inventory`], if any.
+    pub inventory: Option<quorate_engine::world::Inventory>,
     /// Every query received, in order.
     pub queries: Vec<Query>,
     /// Every step executed, in order.
@@ -302,6 +304,10 @@ impl Fake {
             // A simulator overrides this response.
             Query::Connections { .. } | Query::Clock => Ok(Reply::Absent),
             Query::Firewalls => Ok(Reply::Firewalls(world.firewalls.clone())),
+            Query::Inventory { .. } => Ok(world
+                .inventory
+                .clone()
+                .map_or(Reply::Absent, |found| Reply::Inventory(found.into()))),
             Query::PackageHold { name } => {
                 Ok(if world.held.contains(name) { Reply::Done } else { Reply::Absent })
             }
@@ -718,9 +724,6 @@ impl World {
             Op::InstallPackages { packages } => {
                 self.packages.extend(packages.iter().map(|package| version(package)));
                 self.sync_packaged_binary();
-                if packages.iter().any(|package| package == "containerd") {
-                    self.install_containerd();
-                }
             }
             Op::RemovePackages { packages } => {
                 self.packages.retain(|name, _| !packages.contains(name));

@@ -46,18 +46,6 @@ impl World {
         }
     }
 
-    /// Simulates the installation of containerd's package, which starts nothing.
-    pub(super) fn install_containerd(&mut self) {
-        self.set_fact("has_container_runtime", true.into());
-        self.units.entry(CONTAINERD.to_owned()).or_default().get_or_insert(UnitReply {
-            active: "inactive".to_owned(),
-            enabled: "disabled".to_owned(),
-            needs_reload: false,
-            files: Vec::new(),
-            overrides: Vec::new(),
-        });
-    }
-
     fn set_fact(&mut self, name: &str, value: Value) {
         let Some(mut facts) = self.facts.as_ref().and_then(Value::entries).cloned() else { return };
         facts.insert(name.into(), value);
@@ -255,8 +243,10 @@ impl World {
             UnitVerb::Stop => unit.active = "inactive".to_owned(),
         }
         let runs_containerd = name == CONTAINERD && unit.active == "active";
-        if runs_containerd && self.packages.contains_key("containerd") {
-            self.set_fact("container_runtime", Value::object([("name", "containerd".into())]));
+        if runs_containerd && self.files.contains_key("/usr/local/bin/containerd") {
+            self.set_fact("has_container_runtime", true.into());
+            let runtime = [("name", "containerd".into()), ("cgroup_driver", "systemd".into())];
+            self.set_fact("container_runtime", Value::object(runtime));
         }
         Ok(Reply::Done)
     }

@@ -95,8 +95,8 @@ pub struct Obstacle {
     pub other_paths: Vec<String>,
     /// The diagnostic summary to use if the object belongs to a running service.
     pub in_use: Option<&'static str>,
-    /// The command that removes the object, if it is an unused leftover of another tool.
-    pub removed_by: Option<&'static str>,
+    /// The error to report instead, if the object is a leftover of another installation.
+    pub leftovers: Option<Box<Diagnostic>>,
     /// True if the planned object is in the state on another host, so that it cannot be imported.
     pub blocks_move: bool,
 }
@@ -105,7 +105,7 @@ impl Obstacle {
     /// Creates an obstacle of which only the location is known.
     pub fn at(host: String, path: String) -> Obstacle {
         let other_paths = Vec::new();
-        Obstacle { host, path, other_paths, in_use: None, removed_by: None, blocks_move: false }
+        Obstacle { host, path, other_paths, in_use: None, leftovers: None, blocks_move: false }
     }
 }
 

@@ -9,6 +9,7 @@ mod evidence;
 mod failure;
 pub(crate) mod holder;
 mod in_effect;
+mod inventory;
 mod machine;
 mod node_effect;
 mod process_settings;
@@ -34,6 +35,7 @@ pub use evidence::{
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
 pub use in_effect::{EffectRequirement, KubeletSetting};
+pub use inventory::{Inventory, PackageManager, ProxyVariables, RunningContainerd};
 pub use machine::Machine;
 pub use node_effect::NodeEffect;
 pub use process_settings::ProcessSettings;
@@ -41,6 +43,9 @@ pub use start::StartRequirement;
 
 /// The port of a connection that names none.
 const SSH_PORT: i64 = 22;
+
+/// The file on a host with the declared proxy variables, as lines of `NAME=VALUE`.
+pub const PROXY_FILE: &str = "/etc/quorate/proxy.env";
 
 /// A machine that objects are deployed to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -114,6 +119,14 @@ pub struct Ask {
 pub enum Query {
     /// The host's facts: hostname, addresses, OS and versions. Returns [`Reply::Value`].
     Facts,
+    /// What a Kubernetes node needs besides those facts. [`Reply::Inventory`], or `Absent` if the
+    /// host cannot tell.
+    Inventory {
+        /// The commands to look for.
+        tools: Vec<String>,
+        /// The kernel modules to look for.
+        modules: Vec<String>,
+    },
     /// A file's mode, owner, digest and optionally content. Returns [`Reply::File`] or `Absent`.
     File {
         /// The absolute path.
@@ -386,6 +399,8 @@ pub enum Reply {
     Names(Vec<String>),
     /// A file system.
     Disk(Disk),
+    /// The inventory of a machine.
+    Inventory(Box<Inventory>),
     /// A systemd unit.
     Unit(UnitReply),
     /// The ids of the matching processes.
@@ -452,7 +467,8 @@ impl Reply {
 /// What a step needs from its host. It is judged without changing the host.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Requirement {
-    /// These commands, separated by spaces, are installed and have the options that are used.
+    /// These commands, separated by spaces, are installed and have the options that are used. Of
+    /// `a|b`, either will do.
     Tools(String),
     /// A directory, which need not exist, is on a writable file system.
     Writable(String),
@@ -729,13 +745,13 @@ pub enum Op {
         /// The action.
         verb: UnitVerb,
     },
-    /// Installs distribution packages or changes their versions, without starting or restarting any
-    /// service.
+    /// Installs distribution packages with apt or dnf, or changes their versions, without starting
+    /// or restarting any service. The variables in [`PROXY_FILE`] apply.
     InstallPackages {
         /// The names, with or without a version, such as `etcd-server=3.4.23-4`.
         packages: Vec<String>,
     },
-    /// Holds packages at their versions, or lifts the hold. Does nothing on a host without apt.
+    /// Holds packages at their versions with `apt-mark`, or lifts the hold.
     HoldPackages {
         /// The names of the packages.
         packages: Vec<String>,
@@ -747,7 +763,8 @@ pub enum Op {
         /// The names of the packages.
         packages: Vec<String>,
     },
-    /// Runs a command without a shell. The arguments must not contain secrets.
+    /// Runs a command without a shell. The arguments must not contain secrets. kubeadm and kubectl
+    /// do not get the proxy variables of the login.
     Run {
         /// The executable and its arguments.
         argv: Vec<String>,

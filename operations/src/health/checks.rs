@@ -588,6 +588,14 @@ pub const CHECKS: &[Check] = &[
         run: recommendations::kubernetes_end_of_life,
     },
     Check {
+        name: "runtime_end_of_life",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A node runs a containerd that gets no more fixes. \
+                  [Upgrade it](container-runtime.md#upgrade-the-runtime).",
+        run: recommendations::runtime_end_of_life,
+    },
+    Check {
         name: "advisories",
         severity: Recommendation,
         in_plan: false,

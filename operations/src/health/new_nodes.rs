@@ -9,23 +9,68 @@ use quorate_providers::etcd::spec::member::{Inputs, Lifecycle};
 use quorate_providers::etcd::spec::version::{EtcdRelease, release_in};
 use quorate_providers::etcd::topology::clients::is_member;
 use quorate_providers::etcd::topology::exchange::ask_one;
+use quorate_providers::host::files;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
 use quorate_providers::kube_formats::version::KubernetesVersion;
+use quorate_providers::kubeadm::checks::connections::{self, Peer, Puller};
+use quorate_providers::kubeadm::checks::machine::{self, DEFAULT_MODULES, Expectations, Machine};
 use quorate_providers::kubeadm::resource::join::is_worker;
-use quorate_providers::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided};
+use quorate_providers::kubeadm::resource::readiness::{NewNode, Provided};
 use quorate_providers::{attrs, kubeadm};
 
 const COMPACTION: &str = "auto-compaction-retention";
 
-/// Checks a node with the default inputs, as `quorate init` writes them.
-pub async fn of_defaults(look: &dyn Look, host: &Host) -> Option<Diagnostic> {
-    let facts = facts_of(look, host).await?;
-    let readiness = NewNode::with_defaults().readiness(host, &facts, Provided::EVERYTHING);
-    Some(readiness.judge(None).err()?.diagnostic)
+/// The nodes of a configuration that `quorate init` is about to write.
+pub struct FirstNodes {
+    /// What their machines report.
+    pub machines: Vec<Machine>,
+    /// The errors and warnings that the first plan would have.
+    pub problems: Vec<Diagnostic>,
 }
 
-async fn facts_of(look: &dyn Look, host: &Host) -> Option<NodeFacts> {
-    NodeFacts::of(&look.ask(host, NodeFacts::queries()).await.ok()?)
+/// Checks nodes with the inputs that `quorate init` writes. The first one creates the cluster.
+pub async fn of_defaults(look: &dyn Look, nodes: &[(Host, NewNode)]) -> FirstNodes {
+    let readings = nodes.iter().map(async |(host, node)| {
+        Some((Machine::read(look, host, DEFAULT_MODULES.map(str::to_owned).into()).await?, node))
+    });
+    let read: Vec<(Machine, &NewNode)> = join_all(readings).await.into_iter().flatten().collect();
+    let kubelet_driver = machine::driver_of_new_cluster(read.first().map(|(first, _)| first));
+    let mut problems = Vec::new();
+    let mut peers = Vec::new();
+    let mut pullers = Vec::new();
+    for (machine, node) in &read {
+        let provided = Provided::by_defaults(&machine.facts);
+        problems.extend(machine.judge_new(&Expectations {
+            node,
+            provided,
+            kubelet_driver,
+            ca: None,
+        }));
+        peers.push(peer(&machine.host, node, true));
+        // `init` declares the proxy that it finds.
+        let proxy = machine.inventory.proxy.for_https().map(str::to_owned);
+        pullers.push(Puller { machine, repository: &node.image_repository, proxy });
+    }
+    problems.extend(check_network(look, &peers, &pullers).await);
+    FirstNodes { machines: read.into_iter().map(|(machine, _)| machine).collect(), problems }
+}
+
+fn peer<'a>(host: &'a Host, node: &NewNode, is_new: bool) -> Peer<'a> {
+    let address = node.address.as_ref().and_then(|address| address.parse().ok());
+    Peer { host, address, is_control_plane: node.is_control_plane, is_new }
+}
+
+async fn check_network(
+    look: &dyn Look,
+    peers: &[Peer<'_>],
+    pullers: &[Puller<'_>],
+) -> Vec<Diagnostic> {
+    let (mut found, registry) =
+        tokio::join!(connections::between(look, peers), connections::to_registries(look, pullers));
+    found.extend(registry);
+    let machines: Vec<&Machine> = pullers.iter().map(|puller| puller.machine).collect();
+    found.extend(machine::duplicate_identity(&machines));
+    found
 }
 
 /// Returns the errors and warnings about the nodes of a plan.
@@ -36,56 +81,159 @@ pub(super) async fn of_plan(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Di
             found.extend(second_compactor(object.after, objects));
         }
     }
-    found.extend(errors(look, objects).await);
+    for cluster in ClusterNodes::all_in(objects) {
+        let (of_new, of_running) =
+            tokio::join!(cluster.check_new(look), cluster.check_running(look));
+        found.extend(of_new.into_iter().chain(of_running));
+    }
     found
 }
 
 /// Returns what would make kubeadm fail on the new nodes of a plan. An unreachable host is reported
 /// elsewhere.
 pub(super) async fn errors(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Diagnostic> {
-    let mut checks = Vec::new();
-    for object in objects {
-        for step in object.steps {
-            let Some(node) = NewNode::of_gate(step) else { continue };
-            let Some(host) = &step.host else { continue };
-            let is_its_cluster = |other: &&Proposed<'_>| {
-                other.addr.module == object.addr.module
-                    && &*other.addr.block.kind == kubeadm::CLUSTER
-            };
-            let Some(cluster) = objects.iter().find(is_its_cluster) else { continue };
-            // With its own address, a worker that joins again is left out, and blocks nothing else.
-            let subject = if is_worker(object.after) { object } else { cluster };
-            checks.push(check(look, [cluster, subject], node, host, objects));
-        }
-    }
     let mut found = Vec::new();
-    for error in join_all(checks).await.into_iter().flatten() {
-        // Every control plane node finds the same outdated etcd.
-        if !found.contains(&error) {
-            found.push(error);
-        }
+    for cluster in ClusterNodes::all_in(objects) {
+        found.extend(cluster.check_new(look).await);
     }
     found
 }
 
-async fn check(
-    look: &dyn Look,
-    [cluster, subject]: [&Proposed<'_>; 2],
+/// A node in a plan.
+struct PlannedNode<'p> {
+    host: Host,
     node: NewNode,
-    host: &Host,
-    objects: &[Proposed<'_>],
-) -> Vec<Diagnostic> {
-    let Some(facts) = facts_of(look, host).await else { return Vec::new() };
-    let provided = Provided::by_plan(objects, &node, host);
-    let mut errors = Vec::new();
-    if let Err(refusal) = node.readiness(host, &facts, provided).judge(None) {
-        errors.push(refusal.diagnostic);
+    /// The object that its errors are about. With its own, a worker that joins again is left out,
+    /// and blocks nothing else. That of the cluster tells `restore` that `-etcd-only` avoids them.
+    subject: &'p Proposed<'p>,
+}
+
+/// The nodes of one Kubernetes cluster in a plan.
+struct ClusterNodes<'p> {
+    objects: &'p [Proposed<'p>],
+    cluster: &'p Proposed<'p>,
+    /// The nodes that kubeadm sets up. One on which it runs `kubeadm init` is the first.
+    new: Vec<PlannedNode<'p>>,
+    running: Vec<PlannedNode<'p>>,
+}
+
+impl<'p> ClusterNodes<'p> {
+    fn all_in(objects: &'p [Proposed<'p>]) -> impl Iterator<Item = ClusterNodes<'p>> {
+        let clusters = objects.iter().filter(|object| &*object.addr.block.kind == kubeadm::CLUSTER);
+        clusters.map(|cluster| ClusterNodes::of(cluster, objects))
     }
-    if let Some(kubeadm) = node.kubeadm_that_checks_etcd(&facts, provided) {
-        errors.extend(outdated_etcd(look, kubeadm, &members_of(cluster.after, objects)).await);
+
+    fn of(cluster: &'p Proposed<'p>, objects: &'p [Proposed<'p>]) -> ClusterNodes<'p> {
+        let joins = objects.iter().filter(|object| {
+            object.addr.module == cluster.addr.module && &*object.addr.block.kind == "kubeadm_join"
+        });
+        let mut new = Vec::new();
+        for object in [cluster].into_iter().chain(joins.clone()) {
+            let subject = if is_worker(object.after) { object } else { cluster };
+            for step in object.steps {
+                let Some((node, host)) = NewNode::of_gate(step).zip(step.host.clone()) else {
+                    continue;
+                };
+                new.push(PlannedNode { host, node, subject });
+            }
+        }
+        let running = joins.filter_map(|join| {
+            let host = Host::of_object(join.after)?;
+            let is_new = new.iter().any(|new| new.host.address() == host.address());
+            if is_new || files::is_on_directory_host(join.after) {
+                return None;
+            }
+            let node = NewNode::of(cluster.after, attrs::text(join.after, "node_name")?, None);
+            Some(PlannedNode { host, node: node.ok()?, subject: cluster })
+        });
+        ClusterNodes { objects, cluster, running: running.collect(), new }
     }
-    // The address tells `restore` that `-etcd-only` avoids these errors.
-    errors.into_iter().map(|error| error.about(subject.addr.to_string())).collect()
+
+    /// Returns the machines that respond.
+    async fn read<'n>(
+        &self,
+        look: &dyn Look,
+        nodes: Vec<&'n PlannedNode<'p>>,
+    ) -> Vec<(Machine, &'n PlannedNode<'p>)> {
+        let readings = nodes.into_iter().map(|planned| async move {
+            let modules = machine::modules_to_load(self.objects, &planned.host);
+            Some((Machine::read(look, &planned.host, modules).await?, planned))
+        });
+        join_all(readings).await.into_iter().flatten().collect()
+    }
+
+    async fn check_new(&self, look: &dyn Look) -> Vec<Diagnostic> {
+        if self.new.is_empty() {
+            return Vec::new();
+        }
+        let ClusterNodes { objects, cluster, .. } = *self;
+        let read = self.read(look, self.new.iter().collect()).await;
+        let first = read.first().filter(|_| cluster.steps.iter().any(kubeadm::sets_up_node));
+        let kubelet_driver = &machine::kubelet_driver(cluster, objects, first.map(|(it, _)| it));
+        let ca = machine::captured_ca(cluster);
+        let mut found = Vec::new();
+        let mut peers = Vec::new();
+        let mut pullers = Vec::new();
+        for (machine, PlannedNode { host, node, subject }) in &read {
+            let provided = Provided::by_plan(objects, node, host);
+            let expected = Expectations { node, provided, kubelet_driver, ca: ca.as_deref() };
+            let mut problems = machine.judge_new(&expected);
+            if let Some(kubeadm) = node.kubeadm_that_checks_etcd(&machine.facts, provided) {
+                let members = members_of(cluster.after, objects);
+                problems.extend(outdated_etcd(look, kubeadm, &members).await);
+            }
+            for problem in problems {
+                let problem = problem.about(subject.addr.to_string());
+                // Every control plane node finds the same outdated etcd.
+                if !found.contains(&problem) {
+                    found.push(problem);
+                }
+            }
+            peers.push(peer(host, node, true));
+            let proxy = connections::planned_proxy(objects, machine);
+            pullers.push(Puller { machine, repository: &node.image_repository, proxy });
+        }
+        let control_planes = self.running.iter().filter(|running| running.node.is_control_plane);
+        peers.extend(control_planes.map(|running| peer(&running.host, &running.node, false)));
+        // If only one worker is new, a firewall around it concerns no other machine.
+        let subject = if let [only] = &self.new[..] { only.subject } else { cluster };
+        let of_network = check_network(look, &peers, &pullers).await;
+        found.extend(of_network.into_iter().map(|problem| problem.about(subject.addr.to_string())));
+        found
+    }
+
+    /// Looks only at the machines that the plan changes, so that an empty plan stays fast.
+    async fn check_running(&self, look: &dyn Look) -> Vec<Diagnostic> {
+        let ClusterNodes { objects, cluster, .. } = *self;
+        let steps = || objects.iter().flat_map(|object| object.steps);
+        let is_changed = |running: &&PlannedNode<'_>| {
+            steps().filter_map(|step| step.host.as_ref()).any(|host| *host == running.host)
+        };
+        let kubelet_driver = &machine::kubelet_driver(cluster, objects, None);
+        let has_new_etcd = self.has_new_etcd();
+        let mut found = Vec::new();
+        let changed = self.running.iter().filter(is_changed).collect();
+        for (machine, running) in self.read(look, changed).await {
+            let PlannedNode { host, node, subject } = running;
+            let problem = if has_new_etcd {
+                machine.leftovers(None)
+            } else {
+                let provided = Provided::by_plan(objects, node, host);
+                machine.judge_running(&Expectations { node, provided, kubelet_driver, ca: None })
+            };
+            found.extend(problem.map(|problem| problem.about(subject.addr.to_string())));
+        }
+        found
+    }
+
+    /// Returns true if the plan creates the etcd of a cluster that the state does not know. No node
+    /// that exists can then belong to it, whatever its files say.
+    fn has_new_etcd(&self) -> bool {
+        let members = members_of(self.cluster.after, self.objects);
+        machine::captured_ca(self.cluster).is_none()
+            && !members.is_empty()
+            && members.iter().all(|member| member.before.is_none())
+    }
 }
 
 /// Returns the members that serve the `endpoints` of an object.

@@ -203,15 +203,24 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
         Op::WriteFile { path: file, .. } => path([Writable], parent(file), &input),
         Op::MakeDir { path: directory, .. } => path([Writable], directory, &input),
         Op::Validate { path: file, .. } => path([Executable, RootOnly], parent(file), &input),
-        Op::InstallPackages { .. } if &*object.addr.block.kind == runtime::KIND => {
-            let help = "Install and start containerd or CRI-O yourself. Quorate leaves it alone.";
-            vec![(Tools("apt-get".to_owned()), help.to_owned())]
-        }
         Op::InstallPackages { packages } => {
-            let input = if block == Some(BuiltinBlock::S3Packages) { "snapshots.s3." } else { "" };
             let names = packages.join(" and ");
-            let help = format!("Install {names} yourself, and set `{input}packages = []`.");
-            vec![(Tools("apt-get".to_owned()), help)]
+            let input = if block == Some(BuiltinBlock::S3Packages) { "snapshots.s3." } else { "" };
+            let help = if &*object.addr.block.kind == runtime::KIND {
+                format!("Install {names} yourself.")
+            } else {
+                format!("Install {names} yourself, and set `{input}packages = []`.")
+            };
+            // Only Debian's family has etcd under that name, and in the layout that Quorate expects.
+            let is_etcd = packages.iter().any(|name| name.starts_with("etcd-server"));
+            let managers = if is_etcd { "apt-get" } else { "apt-get|dnf" };
+            vec![(Tools(managers.to_owned()), help)]
+        }
+        Op::HoldPackages { .. } => {
+            vec![(
+                Tools("apt-mark".to_owned()),
+                "Only apt holds packages. Remove `hold`.".to_owned(),
+            )]
         }
         _ => Vec::new(),
     }

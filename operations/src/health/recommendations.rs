@@ -4,6 +4,8 @@
 //! cannot see them, so they must not trigger a periodic health check. One that always fails gets
 //! ignored.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::rfc3339;
 use quorate_providers::advice::upgrade_by_hand;
@@ -11,13 +13,11 @@ use quorate_providers::etcd::resource::cluster::ClusterAttrs;
 use quorate_providers::etcd::spec::version::EtcdVersion;
 use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::lint::Finding;
-use quorate_providers::release_catalog::RELEASES;
+use quorate_providers::release_catalog::{OUT_OF_SUPPORT, RELEASES};
 
 use super::problem::Problem;
 use super::status::{ClusterStatus, MemberStatus};
 use super::view::View;
-
-const OUT_OF_SUPPORT: &str = "Kubernetes release is out of support";
 
 /// Six months, in seconds. Kubernetes has a new minor version every four.
 const MAX_AGE_OF_RELEASES: i64 = 183 * 24 * 60 * 60;
@@ -51,33 +51,27 @@ pub(super) fn kubernetes_end_of_life(view: &View<'_>) -> Vec<Problem> {
 }
 
 fn out_of_support(node: &str, minor: u32, now: i64) -> Option<Problem> {
-    let detail = format!("{node} runs {}", unsupported_release(minor, now)?);
+    let detail = format!("{node} runs {}", RELEASES.unsupported_kubernetes(minor, now)?);
     let help = format!("Upgrade one minor version at a time, starting with 1.{}.", minor + 1);
     Some(Problem::new(OUT_OF_SUPPORT, detail, help))
 }
 
-/// Warns about the Kubernetes `version` of a cluster that does not exist yet, if it is out of
-/// support at the Unix time `now`.
-pub fn new_cluster_out_of_support(version: &str, now: i64) -> Option<Diagnostic> {
-    let release = unsupported_release(minor_of(version)?, now)?;
-    let help = "Set a later `kubernetes_version` before the first apply. docs/requirements.md has \
-                the tested ones.";
-    Some(Diagnostic::warning(OUT_OF_SUPPORT, format!("The cluster would run {release}")).help(help))
-}
-
-/// Describes a release whose support has ended, to complete a sentence.
-fn unsupported_release(minor: u32, now: i64) -> Option<String> {
-    // A release that is older than the table has lost its support before the first entry.
-    let (listed, last_day) = RELEASES.kubernetes_support.range(minor..).next()?;
-    let today = format!("{:.10}", rfc3339(now));
-    if today <= *last_day {
-        return None;
+/// Reports the nodes of each release of containerd that gets no more fixes from its project.
+pub(super) fn runtime_end_of_life(view: &View<'_>) -> Vec<Problem> {
+    let mut nodes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for node in view.kubernetes.iter().flat_map(|cluster| cluster.objects()) {
+        let Some(version) = &node.containerd_version else { continue };
+        if let Some(release) = RELEASES.unsupported_containerd(version, view.now) {
+            nodes.entry(release).or_default().push(&node.name);
+        }
     }
-    let when = if *listed == minor { "on" } else { "before" };
-    Some(format!(
-        "Kubernetes 1.{minor}, whose support ended {when} {last_day}. It gets no more security \
-         fixes."
-    ))
+    let problem = |(release, names): (String, Vec<&str>)| {
+        let detail = format!("These nodes have {release}: {}.", names.join(", "));
+        let help = "Raise `containerd_version`. If you have installed the runtime, check that its \
+                    distribution still fixes it, or see docs/container-runtime.md.";
+        Problem::new("containerd is out of support", detail, help)
+    };
+    nodes.into_iter().map(problem).collect()
 }
 
 /// Without this, the absence of advisories would look like good news for ever.
@@ -146,7 +140,7 @@ mod tests {
         assert!(out_of_support("cp0", 33, JUNE_29_2026 - 1).is_none());
         for (minor, has_ended) in [(20, true), (33, true), (34, false), (99, false)] {
             assert_eq!(out_of_support("cp0", minor, JUNE_29_2026).is_some(), has_ended, "{minor}");
-            let of_new_cluster = new_cluster_out_of_support(&format!("1.{minor}.0"), JUNE_29_2026);
+            let of_new_cluster = RELEASES.new_cluster_out_of_support(minor, JUNE_29_2026);
             assert_eq!(of_new_cluster.is_some(), has_ended, "{minor}");
         }
     }

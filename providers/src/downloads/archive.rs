@@ -24,7 +24,7 @@ pub(super) fn binaries<T>(
         if path.has_root() || path.components().any(|part| part == Component::ParentDir) {
             return Err(io::Error::other(format!("its entry {path:?} leaves the archive")));
         }
-        let is_at = |name: &&&str| path == Path::new(&release.name()).join(name);
+        let is_at = |name: &&&str| path == Path::new(&release.path_in_archive(name));
         if let Some(name) = release.binaries().iter().find(is_at)
             && entry.header().entry_type().is_file()
         {
@@ -37,7 +37,9 @@ pub(super) fn binaries<T>(
         }
     }
     match release.binaries().iter().find(|name| !found.contains_key(**name)) {
-        Some(name) => Err(io::Error::other(format!("it has no file {}/{name}", release.name()))),
+        Some(name) => {
+            Err(io::Error::other(format!("it has no file {}", release.path_in_archive(name))))
+        }
         None => Ok(found),
     }
 }

@@ -24,6 +24,17 @@ pub(super) fn parse_single(bytes: &[u8]) -> Result<String, String> {
     }
 }
 
+/// Returns the text of a message that OpenPGP has signed inline (RFC 4880, section 7), or else all.
+/// The signature is not verified: like every other checksum, these are pinned on first use.
+pub(super) fn without_armor(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes).replace("\r\n", "\n");
+    let signed = text.strip_prefix("-----BEGIN PGP SIGNED MESSAGE-----\n");
+    let Some((_headers, rest)) = signed.and_then(|signed| signed.split_once("\n\n")) else {
+        return text;
+    };
+    rest.split("-----BEGIN PGP SIGNATURE-----").next().unwrap_or_default().to_owned()
+}
+
 fn is_sha256(text: &str) -> bool {
     text.len() == 64 && text.bytes().all(|byte| byte.is_ascii_hexdigit())
 }

@@ -15,6 +15,9 @@ pub(super) fn not_locked(release: &Release, artifact: Artifact) -> Diagnostic {
     let summary = match release.product {
         Product::Etcd => "etcd release is not locked",
         Product::Kubernetes => "Kubernetes release is not locked",
+        Product::Containerd | Product::Runc | Product::CniPlugins => {
+            "Runtime release is not locked"
+        }
     };
     Diagnostic::error(summary, detail).help(help!(
         "Run \"{}\" without -input=false, and commit {LOCK_FILE}. If the module's inputs come from \
@@ -36,9 +39,9 @@ pub(super) fn not_downloaded(release: &Release, location: &str, error: &io::Erro
     let detail = format!("Fetching {location} failed: {error}. No host was changed.");
     Diagnostic::external(cannot_download(product), detail).help(format!(
         "Check the version, the network and HTTPS_PROXY. Without internet access, set `{}` to a \
-         URL or a directory, or remove `{}_version` to install the distribution's package.",
+         URL or a directory, or remove `{}` to install the distribution's package.",
         product.mirror_input(),
-        product.lowercase()
+        product.version_input()
     ))
 }
 
@@ -46,6 +49,7 @@ fn cannot_download(product: Product) -> &'static str {
     match product {
         Product::Etcd => "Cannot download etcd",
         Product::Kubernetes => "Cannot download Kubernetes",
+        Product::Containerd | Product::Runc | Product::CniPlugins => "Cannot download the runtime",
     }
 }
 
@@ -53,7 +57,7 @@ fn cannot_download(product: Product) -> &'static str {
 pub(super) fn unpublished(release: &Release, artifact: Artifact) -> Diagnostic {
     let Release { product, version, arch, .. } = release;
     let location = release.checksum_location(artifact);
-    if let Artifact::Archive = artifact {
+    if *product == Product::Etcd {
         let reason = format!("it does not list {}", release.entry(artifact));
         return invalid(&location, &reason);
     }
@@ -72,8 +76,8 @@ pub(super) fn mismatch(release: &Release, what: &str, found: &str, expected: &st
     let help = format!(
         "The file is damaged or was tampered with. The expected checksum is from {LOCK_FILE}, or \
          from the mirror for a new version. Compare both with the official release. For a custom \
-         build, see docs/{}-releases.md.",
-        release.product.lowercase()
+         build, see {}.",
+        release.product.documentation()
     );
     Diagnostic::external("Checksum mismatch", detail)
         .of_kind(ErrorKind::ChecksumMismatch)

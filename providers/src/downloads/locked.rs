@@ -14,6 +14,7 @@ use crate::attrs::typed::Names;
 use crate::downloads::errors::not_locked;
 use crate::downloads::store::{Permit, read_lock};
 use crate::downloads::{Artifact, Product, Release, Selection, check_version, schema_of};
+use crate::host::runtime;
 
 /// Stands for the checksum of a binary that only its archive can tell.
 const NOT_DOWNLOADED: &str = "(known after download)";
@@ -48,6 +49,10 @@ impl LockedReleaseData {
             {
                 uploaded.insert(source.to_owned(), sha256.to_owned());
             }
+        }
+        for object in state.values_of(runtime::KIND, registry) {
+            let uploads = runtime::uploads(&object).into_iter();
+            uploaded.extend(uploads.map(|upload| (upload.source, upload.sha256)));
         }
         LockedReleaseData { uploaded, ..self }
     }

@@ -1,11 +1,11 @@
-//! The data sources `etcd_release` and `kubernetes_release`: an official release, verified on the
+//! The data sources of releases, such as `etcd_release`: an official release, verified on the
 //! operator's machine.
 //!
 //! Reading one needs only the lock file. A release is downloaded when the lock file lacks it, or
 //! when a plan installs one of its binaries.
 //!
-//! The binaries are ordinary `host_file` objects, so uploads, validation and rollout are those of
-//! any file. The hosts do not download them, because that would need internet access there.
+//! The binaries are uploaded like any file, by a `host_file` or a `container_runtime`. The hosts
+//! do not download them, because that would need internet access there.
 
 mod archive;
 mod checksums;
@@ -38,8 +38,6 @@ pub use self::store::{DownloadEvent, Permit, ReleaseStore};
 
 /// The version of etcd that `quorate init` pins.
 pub const DEFAULT_VERSION: &str = "3.6.17";
-/// The version of Kubernetes that `quorate init` pins.
-pub const DEFAULT_KUBERNETES_VERSION: &str = "1.34.3";
 
 attributes! {
     /// The arguments that select a release.
@@ -48,8 +46,8 @@ attributes! {
         required version: String,
         /// The architecture, such as `amd64` or `arm64`. Usually the `arch` of a `data.host`.
         required arch: String [validated_by(no_arch)],
-        /// A base URL or a local directory with a directory `vVERSION` in the layout of the
-        /// official releases, which are the default.
+        /// A base URL or a local directory in the layout of the official releases, which are the
+        /// default.
         optional mirror: Option<String> [validated_by(no_mirror)] = None,
     }
 }
@@ -122,26 +120,28 @@ impl Release {
 }
 
 fn schema_of(product: Product) -> &'static Schema {
-    fn new(product: Product, doc: &'static str) -> Schema {
+    fn new(product: Product) -> Schema {
+        let doc = match product {
+            Product::Etcd => {
+                "An official etcd release for Linux, downloaded to this machine and verified \
+                 against `quorate.lock`."
+            }
+            Product::Kubernetes => {
+                "The official kubeadm, kubelet and kubectl for Linux, downloaded to this machine \
+                 and verified against `quorate.lock`."
+            }
+            Product::Containerd => "The official static containerd, for a `container_runtime`.",
+            Product::Runc => "The official runc, for a `container_runtime`.",
+            Product::CniPlugins => "The standard CNI plugins, for a `container_runtime`.",
+        };
         Schema::new(product.kind(), 0, doc, [Selection::schema(), Contents::schema()].concat())
     }
-    static ETCD: LazyLock<Schema> = LazyLock::new(|| {
-        let doc = "An official etcd release for Linux, downloaded to this machine and verified \
-                   against `quorate.lock`.";
-        new(Product::Etcd, doc)
-    });
-    static KUBERNETES: LazyLock<Schema> = LazyLock::new(|| {
-        let doc = "The official kubeadm, kubelet and kubectl for Linux, downloaded to this machine \
-                   and verified against `quorate.lock`.";
-        new(Product::Kubernetes, doc)
-    });
-    match product {
-        Product::Etcd => &ETCD,
-        Product::Kubernetes => &KUBERNETES,
-    }
+    static SCHEMAS: LazyLock<[Schema; Product::ALL.len()]> =
+        LazyLock::new(|| Product::ALL.map(new));
+    &SCHEMAS[product as usize]
 }
 
-/// The data source `etcd_release` or `kubernetes_release`.
+/// The data source of the releases of one product.
 pub struct ReleaseData {
     product: Product,
     store: Arc<ReleaseStore>,

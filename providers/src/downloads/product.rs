@@ -1,11 +1,13 @@
-//! What differs between the releases of etcd and of Kubernetes.
+//! What differs between the releases of the projects that Quorate installs.
 
 use std::fmt;
 
-use crate::downloads::{DEFAULT_KUBERNETES_VERSION, DEFAULT_VERSION};
+use crate::downloads::DEFAULT_VERSION;
 use crate::etcd::spec::version::{EtcdRelease, EtcdVersion};
+use crate::host::runtime::{CONTAINERD_BINARIES, PLUGINS};
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::binaries::Binary;
+use crate::release_catalog::DEFAULT_KUBERNETES_VERSION;
 
 /// A project whose releases Quorate installs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -14,17 +16,62 @@ pub enum Product {
     Etcd,
     /// Publishes each binary by itself, beside a file with its checksum.
     Kubernetes,
+    /// Publishes archives, each beside a file with its checksum. The static one needs no particular
+    /// C library. (containerd: `static-release` in the Makefile)
+    Containerd,
+    /// Publishes one binary for each architecture, and one signed list of their checksums. (runc:
+    /// `script/release_build.sh` and `script/release_sign.sh`)
+    Runc,
+    /// Publishes one archive for each architecture, beside a file with its checksum. (plugins:
+    /// `.github/workflows/release.yaml`)
+    CniPlugins,
 }
 
 impl Product {
-    /// Every product.
-    pub const ALL: [Product; 2] = [Product::Etcd, Product::Kubernetes];
+    /// Every product, in the order of its declaration.
+    pub const ALL: [Product; 5] = [
+        Product::Etcd,
+        Product::Kubernetes,
+        Product::Containerd,
+        Product::Runc,
+        Product::CniPlugins,
+    ];
+    /// The parts of the container runtime.
+    pub const RUNTIME: [Product; 3] = [Product::Containerd, Product::Runc, Product::CniPlugins];
+
+    /// Returns the version that `quorate init` pins. containerd's is a long-term release.
+    pub fn default_version(self) -> &'static str {
+        match self {
+            Product::Etcd => DEFAULT_VERSION,
+            Product::Kubernetes => DEFAULT_KUBERNETES_VERSION,
+            Product::Containerd => "2.3.8",
+            Product::Runc => "1.6.1",
+            Product::CniPlugins => "1.10.0",
+        }
+    }
+
+    /// Returns the name of the module input that sets the version.
+    pub fn version_input(self) -> String {
+        format!("{}_version", self.lowercase().replace('-', "_"))
+    }
+
+    /// Returns the page of the documentation on its releases.
+    pub(super) fn documentation(self) -> &'static str {
+        match self {
+            Product::Etcd => "docs/etcd-releases.md",
+            Product::Kubernetes => "docs/kubernetes-releases.md",
+            Product::Containerd | Product::Runc | Product::CniPlugins => {
+                "docs/container-runtime.md"
+            }
+        }
+    }
 
     /// Returns the base URL of the official releases.
     pub fn upstream(self) -> &'static str {
         match self {
             Product::Etcd => "https://github.com/etcd-io/etcd/releases/download",
             Product::Kubernetes => "https://dl.k8s.io/release",
+            Product::Containerd | Product::Runc | Product::CniPlugins => "https://github.com",
         }
     }
 
@@ -33,6 +80,7 @@ impl Product {
         match self {
             Product::Etcd => "etcd_mirror",
             Product::Kubernetes => "kubernetes_mirror",
+            Product::Containerd | Product::Runc | Product::CniPlugins => "runtime_mirror",
         }
     }
 
@@ -41,6 +89,9 @@ impl Product {
         match self {
             Product::Etcd => "etcd_release",
             Product::Kubernetes => "kubernetes_release",
+            Product::Containerd => "containerd_release",
+            Product::Runc => "runc_release",
+            Product::CniPlugins => "cni_plugins_release",
         }
     }
 
@@ -51,7 +102,7 @@ impl Product {
 
     /// Returns the name as it appears in files and inputs.
     pub(super) fn lowercase(self) -> String {
-        self.to_string().to_lowercase()
+        self.to_string().to_lowercase().replace(' ', "-")
     }
 
     /// Says why a text does not select exactly one supported release, if it does not.
@@ -67,7 +118,25 @@ impl Product {
                  {DEFAULT_KUBERNETES_VERSION}",
                 KubernetesVersion::OLDEST
             )),
+            // Quorate's configuration has the format of containerd 2.
+            Product::Containerd => self.objection_unless_since([2, 0], text),
+            Product::Runc => self.objection_unless_since([1, 1], text),
+            Product::CniPlugins => self.objection_unless_since([1, 3], text),
         }
+    }
+
+    fn objection_unless_since(self, oldest: [u32; 2], text: &str) -> Option<String> {
+        let numbers: Vec<u32> = text.split('.').map_while(|part| part.parse().ok()).collect();
+        if let [major, minor, patch] = numbers[..]
+            && format!("{major}.{minor}.{patch}") == text
+            && [major, minor] >= oldest
+        {
+            return None;
+        }
+        let ([major, minor], example) = (oldest, self.default_version());
+        Some(format!(
+            "`{text}` is not a release of {self} since {major}.{minor}, such as {example}"
+        ))
     }
 }
 
@@ -86,6 +155,9 @@ impl fmt::Display for Product {
         f.write_str(match self {
             Product::Etcd => "etcd",
             Product::Kubernetes => "Kubernetes",
+            Product::Containerd => "containerd",
+            Product::Runc => "runc",
+            Product::CniPlugins => "CNI plugins",
         })
     }
 }
@@ -131,14 +203,19 @@ impl Release {
             Product::Etcd if self.version.starts_with("3.4.") => vec!["etcd", "etcdctl"],
             Product::Etcd => vec!["etcd", "etcdctl", "etcdutl"],
             Product::Kubernetes => Binary::ALL.map(Binary::name).into(),
+            Product::Containerd => CONTAINERD_BINARIES.into(),
+            Product::Runc => vec!["runc"],
+            Product::CniPlugins => PLUGINS.into(),
         }
     }
 
     /// Returns the files to download.
     pub fn artifacts(&self) -> Vec<Artifact> {
         match self.product {
-            Product::Etcd => vec![Artifact::Archive],
-            Product::Kubernetes => self.binaries().into_iter().map(Artifact::Binary).collect(),
+            Product::Etcd | Product::Containerd | Product::CniPlugins => vec![Artifact::Archive],
+            Product::Kubernetes | Product::Runc => {
+                self.binaries().into_iter().map(Artifact::Binary).collect()
+            }
         }
     }
 
@@ -150,24 +227,84 @@ impl Release {
         }
     }
 
+    /// Returns the path of a binary in the archive.
+    pub fn path_in_archive(&self, binary: &str) -> String {
+        match self.product {
+            Product::Containerd => format!("bin/{binary}"),
+            Product::CniPlugins => format!("./{binary}"),
+            _ => format!("{}/{binary}", self.name()),
+        }
+    }
+
+    /// Returns the path of a file among the downloads of its version.
+    pub fn published_name(&self, artifact: Artifact) -> String {
+        let Release { version, arch, .. } = self;
+        match (self.product, artifact) {
+            (Product::Containerd, _) => format!("containerd-static-{version}-linux-{arch}.tar.gz"),
+            (Product::Runc, _) => format!("runc.{arch}"),
+            (Product::CniPlugins, _) => format!("cni-plugins-linux-{arch}-v{version}.tgz"),
+            (_, Artifact::Archive) => self.entry(artifact),
+            (_, Artifact::Binary(binary)) => format!("bin/linux/{arch}/{binary}"),
+        }
+    }
+
     /// Returns the URL or path of a file.
     pub fn location(&self, artifact: Artifact) -> String {
-        match artifact {
-            Artifact::Archive => format!("{}/{}", self.base(), self.entry(artifact)),
-            Artifact::Binary(binary) => format!("{}/bin/linux/{}/{binary}", self.base(), self.arch),
-        }
+        format!("{}/{}", self.base(), self.published_name(artifact))
     }
 
     /// Returns the URL or path at which the checksum of a file is published.
     pub fn checksum_location(&self, artifact: Artifact) -> String {
-        match artifact {
-            Artifact::Archive => format!("{}/SHA256SUMS", self.base()),
-            Artifact::Binary(_) => format!("{}.sha256", self.location(artifact)),
+        match self.product {
+            Product::Etcd => format!("{}/SHA256SUMS", self.base()),
+            Product::Runc => format!("{}/runc.sha256sum", self.base()),
+            Product::Containerd => format!("{}.sha256sum", self.location(artifact)),
+            Product::Kubernetes | Product::CniPlugins => {
+                format!("{}.sha256", self.location(artifact))
+            }
         }
     }
 
     fn base(&self) -> String {
         let source = self.mirror.as_deref().unwrap_or(self.product.upstream());
-        format!("{}/v{}", source.trim_end_matches('/'), self.version)
+        let project = match self.product {
+            Product::Etcd | Product::Kubernetes => "",
+            Product::Containerd => "/containerd/containerd/releases/download",
+            Product::Runc => "/opencontainers/runc/releases/download",
+            Product::CniPlugins => "/containernetworking/plugins/releases/download",
+        };
+        format!("{}{project}/v{}", source.trim_end_matches('/'), self.version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn runtime_has_the_urls_of_the_upstream_release_scripts() {
+        let urls = Product::RUNTIME.map(|product| {
+            let release =
+                Release { product, version: "2.3.4".into(), arch: "arm64".into(), mirror: None };
+            release.checksum_location(release.artifacts()[0])
+        });
+        let expected = [
+            "containerd/containerd/releases/download/v2.3.4/\
+             containerd-static-2.3.4-linux-arm64.tar.gz.sha256sum",
+            "opencontainers/runc/releases/download/v2.3.4/runc.sha256sum",
+            "containernetworking/plugins/releases/download/v2.3.4/\
+             cni-plugins-linux-arm64-v2.3.4.tgz.sha256",
+        ];
+        assert_eq!(urls, expected.map(|path| format!("https://github.com/{path}")));
+    }
+
+    #[test]
+    fn version_is_exact_and_recent() {
+        for product in Product::ALL {
+            assert_eq!(product.objection_to_version(product.default_version()), None);
+        }
+        for text in ["1.7.28", "2.3", "v2.3.8", "2.3.8/..", "2.3.8.1", "2.03.8"] {
+            assert!(Product::Containerd.objection_to_version(text).is_some(), "{text}");
+        }
     }
 }

@@ -17,11 +17,15 @@ use quorate_engine::digest::sha256_of;
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Change, Plan, PlannedObject};
 
+use quorate_engine::provider::Planned;
+use quorate_engine::world::Op;
+
 use crate::attrs;
 use crate::downloads::checksums::{self, BinarySums, Checksums, LOCK_FILE};
 use crate::downloads::configured::ConfiguredVersion;
 use crate::downloads::product::{Artifact, Product, Release};
 use crate::downloads::{DEFAULT_VERSION, archive, download, errors, no_arch, no_mirror};
+use crate::host::runtime::{self, Upload};
 
 /// The architectures whose binaries are pinned before any host has been asked for its own.
 const COMMON_ARCHITECTURES: [&str; 2] = ["amd64", "arm64"];
@@ -162,9 +166,9 @@ impl ReleaseStore {
         self.has_deferred_reads.store(plan.objects.iter().any(is_deferred), Ordering::Relaxed);
         let changes = plan.objects.iter().filter_map(|object| object.change.planned());
         let uploads = changes.filter(|planned| !planned.steps.is_empty());
-        let sources = uploads.filter_map(|planned| attrs::text(&planned.after, "source"));
+        let sources: Vec<String> = uploads.flat_map(sources_of).collect();
         let mut needed: BTreeSet<&Path> =
-            sources.filter_map(|source| Path::new(source).parent()).collect();
+            sources.iter().filter_map(|source| Path::new(source).parent()).collect();
         for (addr, (_, read)) in &observed.data {
             if let Some(product) = Product::of_kind(&addr.block.kind)
                 && let Ok(release) = Release::read(product, read)
@@ -215,19 +219,27 @@ impl ReleaseStore {
             self.check_mirror(release)?;
             let location = release.checksum_location(artifact);
             let invalid = |reason: String| errors::invalid(&location, &reason);
-            match (artifact, self.download(&location).and_then(download::read_list)) {
+            match (release.product, self.download(&location).and_then(download::read_list)) {
                 // With all architectures, a later host does not depend on the mirror's list.
-                (Artifact::Archive, Ok(list)) => {
+                (Product::Etcd, Ok(list)) => {
                     let Checksums(mut published) = Checksums::parse(&list).map_err(invalid)?;
                     published.retain(|file, _| file.starts_with(&release.prefix()));
                     lock.add(published);
                 }
-                (Artifact::Binary(_), Ok(text)) => {
+                (Product::Runc, Ok(signed)) => {
+                    let list = checksums::without_armor(&signed);
+                    let Checksums(mut sums) = Checksums::parse(list.as_bytes()).map_err(invalid)?;
+                    let sum = sums.remove(&release.published_name(artifact));
+                    lock.add(sum.map(|sum| (release.entry(artifact), sum)));
+                }
+                (_, Ok(text)) => {
                     let sum = checksums::parse_single(&text).map_err(invalid)?;
                     lock.add([(release.entry(artifact), sum)]);
                 }
-                // There is no list, so only this tells that an architecture is not published.
-                (Artifact::Binary(_), Err(error)) if error.kind() == io::ErrorKind::NotFound => {
+                // Without a list, only this tells that an architecture is not published.
+                (product, Err(error))
+                    if product != Product::Etcd && error.kind() == io::ErrorKind::NotFound =>
+                {
                     break;
                 }
                 (_, Err(error)) => return Err(errors::not_downloaded(release, &location, &error)),
@@ -341,6 +353,17 @@ impl ReleaseStore {
         (self.report)(DownloadEvent::Ended);
         file
     }
+}
+
+/// Returns the local files that the change of a `host_file` or a `container_runtime` uploads.
+fn sources_of(planned: &Planned) -> Vec<String> {
+    let is_written = |upload: &Upload| {
+        let mut ops = planned.steps.iter().map(|step| &step.op);
+        ops.any(|op| matches!(op, Op::WriteFile { path, .. } if *path == upload.path))
+    };
+    let of_runtime = runtime::uploads(&planned.after).into_iter().filter(is_written);
+    let of_file = attrs::text(&planned.after, "source").map(str::to_owned);
+    of_runtime.map(|upload| upload.source).chain(of_file).collect()
 }
 
 /// A file of a release on this machine, with the checksum that it has.

@@ -83,7 +83,7 @@ record! {
     /// Conditions that could interfere with a new etcd member or the kubelet that runs it.
     pub(crate) struct PreflightFacts {
         kubernetes_node: Option<bool>,
-        kubeadm_files: Option<Vec<String>>,
+        kubernetes_files: Option<Vec<String>>,
         manifests: Option<Vec<String>>,
         kubelet_drop_ins: Option<Vec<String>>,
         listeners: Option<BTreeMap<String, Listener>>,

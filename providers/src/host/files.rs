@@ -22,7 +22,8 @@ use quorate_engine::world::{
     Ask, Content, Expect, FileReply, Host, Op, Query, Reply, Step, WantContent,
 };
 
-use super::facts::{Facts, PreflightFacts};
+use super::facts::Facts;
+use super::leftovers::KubeadmFiles;
 use super::place::{self, Parents, Place};
 use super::steps;
 use crate::attrs;
@@ -299,23 +300,32 @@ fn expect(
 fn unmanaged_file_error(config: &Value, host: &Host, path: &str) -> Diagnostic {
     let detail =
         format!("{path} on {host} already exists with different content and is not in the state.");
-    // True if the host has files left by kubeadm but is not a Kubernetes node.
-    let has_leftovers = |found: PreflightFacts| {
-        // `kubeadm reset` could delete the manifest and the certificates of that member.
-        if found.listeners.iter().flatten().any(|(_, listener)| listener.process == "etcd") {
-            return false;
-        }
-        found.kubernetes_node != Some(true)
-            && found.kubeadm_files.is_some_and(|files| !files.is_empty())
-    };
-    let found = Facts::about(config).and_then(|facts| facts.readiness);
-    let removed_by = found.is_some_and(has_leftovers).then_some("kubeadm reset");
-    let obstacle = Obstacle { removed_by, ..Obstacle::at(host.to_string(), path.to_owned()) };
+    // A certificate of a CA that does not exist yet cannot be this cluster's.
+    let is_of_other_cluster = attrs::any_unknown(config, &["ca"]);
+    let obstacle = obstacle(config, host, path, is_of_other_cluster);
     let help = "Quorate does not overwrite files that it does not manage. If another state \
                 manages the file, restore that state. Otherwise, import it. Remove the file only \
                 if nothing uses it.";
     let refused = Diagnostic::error("File already exists", detail).because_of(obstacle);
     refused.help(help).next(NextStep::RestoreState)
+}
+
+/// Describes a file in the way of an object. Below `/etc/kubernetes`, it is a leftover if the
+/// installation there is abandoned, or if the file is known not to be of this cluster.
+pub(super) fn obstacle(
+    config: &Value,
+    host: &Host,
+    path: &str,
+    is_of_other_cluster: bool,
+) -> Obstacle {
+    let is_leftover = |found: &KubeadmFiles| {
+        path.starts_with("/etc/kubernetes/")
+            && found.shows_installation()
+            && (is_of_other_cluster || found.is_abandoned())
+    };
+    let found = Facts::about(config).as_ref().and_then(KubeadmFiles::of).filter(is_leftover);
+    let leftovers = found.map(|found| Box::new(found.error(&host.name)));
+    Obstacle { leftovers, ..Obstacle::at(host.to_string(), path.to_owned()) }
 }
 
 /// Returns the operation that writes a file if `expect` holds.

@@ -8,6 +8,7 @@ pub mod files;
 pub mod keep_existing;
 pub mod kernel;
 mod kubernetes_packages;
+pub(crate) mod leftovers;
 pub(crate) mod node_programs;
 pub mod package;
 mod place;

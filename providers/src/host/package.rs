@@ -48,7 +48,7 @@ attributes! {
         /// The required versions by package, such as `3.4.*`. By default, any version is accepted.
         optional versions: BTreeMap<String, String> = [],
         /// If true, the packages are held with `apt-mark hold`, so that only this resource changes
-        /// their versions.
+        /// their versions. That needs apt.
         optional hold: Option<bool> = None,
         /// The packages that are held. Null unless `hold` is true.
         computed held: Option<Vec<String>> [unordered()],
@@ -68,7 +68,7 @@ pub struct HostPackage {
 }
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
-    let doc = "Packages that are installed on a host with apt.";
+    let doc = "Packages that are installed on a host with apt or dnf.";
     Schema::new("host_package", 0, doc, [Packages::schema(), KeepExistingConfig::schema()].concat())
 });
 
@@ -282,7 +282,7 @@ impl Packages {
             None => (*name).clone(),
         };
         let packages = missing.iter().map(spelled).collect();
-        let what = format!("dpkg lists {}", self.names.join(", "));
+        let what = format!("the package manager lists {}", self.names.join(", "));
         let mut install = Step::on(&self.host, Op::InstallPackages { packages });
         for &name in missing {
             let Some(program) = node_programs::of_package(name) else { continue };
@@ -359,7 +359,7 @@ mod tests {
             lines(&planned.steps),
             [
                 "install etcd-server, etcd-client without starting services",
-                "wait until dpkg lists etcd-server, etcd-client (at most 10 s)",
+                "wait until the package manager lists etcd-server, etcd-client (at most 10 s)",
             ]
         );
         let reported = ["3.4.23-4", "3.4.23-4"].map(|version| Reply::Value(version.into()));

@@ -203,19 +203,22 @@ impl Unit {
         if runs_job {
             steps.push(steps::run(&self.host, &["systemctl", "restart", &self.name], JOB_TIMEOUT));
         } else if self.running && !self.is_job() {
-            let what = format!("{} is active", self.name);
-            let asks = vec![ask(&self.host, &self.name)];
-            steps.push(steps::wait(&self.host, &what, asks, ACTIVE_WITHIN));
+            steps.push(until_active(&self.host, &self.name));
         }
         steps
     }
 }
 
-fn is_enabled(unit: &UnitReply) -> bool {
+/// Returns the wait that [`SystemdService`] evaluates.
+pub(super) fn until_active(host: &Host, name: &str) -> Step {
+    steps::wait(host, &format!("{name} is active"), vec![ask(host, name)], ACTIVE_WITHIN)
+}
+
+pub(super) fn is_enabled(unit: &UnitReply) -> bool {
     !["disabled", "masked", "bad", ""].contains(&&*unit.enabled)
 }
 
-fn is_running(unit: &UnitReply) -> bool {
+pub(super) fn is_running(unit: &UnitReply) -> bool {
     ["active", "activating", "reloading"].contains(&&*unit.active)
 }
 

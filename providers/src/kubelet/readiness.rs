@@ -88,7 +88,7 @@ pub(crate) fn outdated_runtime(facts: &Facts, kubelet: KubernetesVersion) -> Opt
     }
     Some(format!(
         "the host has containerd {version}, so kubelet {kubelet} will not start: install \
-         {major}.{minor} or later, as modules/host-preparation/README.md#move-to-containerd-2 shows"
+         {major}.{minor} or later, or see docs/container-runtime.md#hand-a-runtime-over-to-quorate"
     ))
 }
 
@@ -97,8 +97,8 @@ pub(crate) fn runtime_problem(facts: &Facts) -> Option<String> {
     let runtime = facts.container_runtime.as_ref()?;
     if runtime.name.is_none() {
         return Some(
-            "no container runtime is running: install containerd, or run `systemctl enable --now \
-             containerd`"
+            "no container runtime is running: set `containerd_version` in the module \
+             `host-preparation`, or run `systemctl enable --now containerd`"
                 .to_owned(),
         );
     }

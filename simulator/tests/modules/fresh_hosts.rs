@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use quorate_engine::scope::{Goal, PlanOptions};
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::value::{Type, Value};
+use quorate_engine::world::{PROXY_FILE, Requirement};
 use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::restore::{ClusterToRestore, Request};
+use quorate_providers::host::runtime::MARKER;
 use quorate_simulator::{API_SERVER, RUNTIME_CONFIG, Simulation};
 use quorate_transport::fake::{Fake, HostFault};
 
@@ -15,13 +17,18 @@ use crate::nodes::set_fact;
 use crate::restore_command::Session;
 use crate::{Bench, text};
 
-const FIRST: (&str, usize) = ("cp0", 1);
-const VERSION: &str = r#"kubernetes_version = "1.34.1""#;
+pub(crate) const FIRST: (&str, usize) = ("cp0", 1);
+pub(crate) const VERSION: &str = r#"kubernetes_version = "1.34.1""#;
 const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
+pub(crate) const CONTAINERD: &str = "/usr/local/bin/containerd";
+const BRIDGE: &str = "/opt/cni/bin/bridge";
 const PREPARATION: &str = r#"
     module "preparation" {
-      source = "builtin:host-preparation"
-      hosts  = data.host.node
+      source              = "builtin:host-preparation"
+      hosts               = data.host.node
+      containerd_version  = "2.3.8"
+      runc_version        = "1.6.1"
+      cni_plugins_version = "1.10.0"
     }"#;
 
 /// Returns both modules. Nothing but their hosts connects them.
@@ -30,7 +37,7 @@ fn kubernetes(nodes: &[(&str, usize)], inputs: &str) -> String {
     module(nodes).replace(endpoint, &format!("{inputs}\n{endpoint}")) + PREPARATION
 }
 
-fn config(nodes: &[(&str, usize)], inputs: &str) -> String {
+pub(crate) fn config(nodes: &[(&str, usize)], inputs: &str) -> String {
     hcl(&ALL[..1], "") + &kubernetes(nodes, inputs)
 }
 
@@ -44,14 +51,14 @@ fn make_fresh(host: &Fake) {
 }
 
 /// Returns a member on infra0. infra3 has a runtime, and the other hosts are fresh.
-async fn machines() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
+pub(crate) async fn machines() -> (Bench, Vec<Arc<Fake>>, Arc<Simulation>) {
     let (bench, hosts, simulation) = running(1).await;
     [1, 2, 4].into_iter().for_each(|number| make_fresh(&hosts[number]));
     set_fact(&hosts[3], "has_container_runtime", true.into());
     (bench, hosts, simulation)
 }
 
-async fn converge(bench: &Bench, hcl: &str) {
+pub(crate) async fn converge(bench: &Bench, hcl: &str) {
     bench.apply(hcl).await;
     assert_eq!(bench.plan(hcl).await.changes, [""; 0]);
 }
@@ -79,32 +86,111 @@ async fn first_and_later_nodes_take_one_apply_each() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn existing_runtime_is_left_alone() {
+async fn existing_runtime_is_named_and_gets_only_the_plugins_that_it_lacks() {
     let (bench, hosts, _) = machines().await;
-    converge(&bench, &config(&[FIRST, ("cp1", 2)], VERSION)).await;
-    for host in [&hosts[1], &hosts[3]] {
-        host.world().packages.clear();
-        host.put(RUNTIME_CONFIG, 0o644, b"the operator's");
-    }
-    converge(&bench, &config(&[FIRST, ("cp1", 3)], VERSION)).await;
-    for host in [&hosts[1], &hosts[3]] {
-        assert_eq!(read(host, RUNTIME_CONFIG), "the operator's");
-        assert!(host.world().packages.is_empty());
-    }
+    hosts[3].put(RUNTIME_CONFIG, 0o644, b"the operator's");
+    hosts[3].put(BRIDGE, 0o755, b"the operator's");
+    let hcl = config(&[FIRST, ("cp1", 3)], VERSION);
+    converge(&bench, &hcl).await;
+    let warnings = text(&bench.plan(&hcl).await.diagnostics);
+    assert!(warnings.contains("infra3 has a container runtime that Quorate has not"), "{warnings}");
+    assert_eq!(read(&hosts[3], RUNTIME_CONFIG), "the operator's");
+    assert_eq!(read(&hosts[3], BRIDGE), "the operator's");
+    assert!(read(&hosts[3], "/opt/cni/bin/portmap").contains("v1.10.0"));
+    assert_eq!(hosts[3].world().text(CONTAINERD), None);
 }
 
 #[tokio::test(start_paused = true)]
-async fn kubeadm_waits_for_an_installation_that_fails_and_is_resumed() {
+async fn marker_hands_a_runtime_over_and_takes_it_back() {
+    let (bench, hosts, _) = machines().await;
+    hosts[3].unit("containerd.service", "active", "enabled", &[]);
+    hosts[3].put(RUNTIME_CONFIG, 0o644, b"the operator's");
+    let hcl = config(&[("cp0", 3)], VERSION);
+    converge(&bench, &hcl).await;
+    hosts[3].put(MARKER, 0o644, b"");
+    assert_eq!(bench.plan(&hcl).await.disruptions.len(), 1);
+    converge(&bench, &hcl).await;
+    assert_eq!(read(&hosts[3], "/etc/containerd/.config.toml-TIME"), "the operator's");
+
+    hosts[3].world().files.remove(MARKER);
+    converge(&bench, &hcl.replace("2.3.8", "2.4.3")).await;
+    assert!(read(&hosts[3], CONTAINERD).contains("v2.3.8"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn plugin_of_a_cni_is_no_drift_but_a_missing_plugin_or_another_binary_is() {
     let (bench, hosts, _) = machines().await;
     let hcl = config(&[FIRST], VERSION);
-    hosts[1].world().missing_executables.insert("install".to_owned());
-    let (_, outcome) = bench.try_run(&hcl, Goal::Converge, true).await;
-    let failed = outcome.unwrap().failed;
-    let kinds: Vec<&str> = failed.iter().map(|(addr, _)| &*addr.block.kind).collect();
-    assert_eq!(kinds, ["container_runtime"]);
-    assert!(hosts[1].world().packages.contains_key("containerd"));
-    hosts[1].world().missing_executables.clear();
     converge(&bench, &hcl).await;
+    hosts[1].put(BRIDGE, 0o755, b"the CNI's");
+    assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
+    let hcl = hcl.replace("1.10.0", "1.11.0");
+    converge(&bench, &hcl).await;
+    assert_eq!(read(&hosts[1], BRIDGE), "the CNI's");
+    assert!(read(&hosts[1], "/opt/cni/bin/portmap").contains("v1.11.0"));
+
+    hosts[1].world().files.remove(BRIDGE);
+    assert_eq!(bench.apply(&hcl).await.disruptions.len(), 0);
+    assert!(read(&hosts[1], BRIDGE).contains("v1.11.0"));
+    hosts[1].put(CONTAINERD, 0o755, b"another");
+    assert_eq!(bench.apply(&hcl).await.disruptions.len(), 1);
+    assert!(read(&hosts[1], CONTAINERD).contains("v2.3.8"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn sandbox_image_follows_the_repository_and_keeps_its_tag() {
+    let (bench, hosts, _) = machines().await;
+    let inputs =
+        format!("{VERSION}\ncluster_configuration = {{ imageRepository = \"a.example/k\" }}");
+    let hcl = config(&[FIRST], &inputs)
+        .replace("  = data.host.node\n      containerd", "= module.kubernetes.hosts\ncontainerd");
+    converge(&bench, &hcl).await;
+    assert!(read(&hosts[1], RUNTIME_CONFIG).contains(r#"sandbox = "a.example/k/pause:3.10.1""#));
+    let later = "{ for name, host in module.kubernetes.hosts : name => \
+                 merge(host, { sandbox_image = \"a.example/k/pause:4\" }) }";
+    let hcl = hcl.replace("module.kubernetes.hosts", later);
+    assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_precedes_the_packages_and_its_password_is_sealed() {
+    let (bench, hosts, _) = machines().await;
+    hosts[1].world().unmet.insert(Requirement::Tools("iptables".into()), "missing");
+    let with_proxy = |url: &str| {
+        let proxy = format!("proxy = {{ https_proxy = {url:?} }}\nrunc_version");
+        config(&[FIRST], VERSION).replace("runc_version", &proxy)
+    };
+    bench.apply(&with_proxy("http://ada:hush@proxy:3128")).await;
+    hosts[1].world().unmet.clear();
+    let done: Vec<String> = hosts[1].world().done.iter().map(ToString::to_string).collect();
+    let position = |text: &str| done.iter().position(|step| step.contains(text)).unwrap();
+    assert!(position(PROXY_FILE) < position("install iptables"), "{done:#?}");
+    assert!(read(&hosts[1], PROXY_FILE).contains("HTTPS_PROXY=http://ada:hush@proxy:3128\n"));
+    assert!(!format!("{:?}", bench.lock().state()).contains("hush"));
+
+    for hcl in [with_proxy("http://ada:other@proxy:3128"), config(&[FIRST], VERSION)] {
+        assert_eq!(bench.apply(&hcl).await.disruptions.len(), 1);
+        assert_eq!(bench.plan(&hcl).await.changes, [""; 0]);
+    }
+    assert!(!read(&hosts[1], "/usr/local/lib/systemd/system/containerd.service").contains("proxy"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_installation_of_the_runtime_is_resumed() {
+    let hcl = config(&[FIRST], VERSION);
+    let target = "module.preparation.container_runtime.this".parse().unwrap();
+    let options = PlanOptions { extent: Extent::Only(vec![target]), ..PlanOptions::default() };
+    for step in 0.. {
+        let (bench, hosts, _) = machines().await;
+        hosts[1].fault(step, HostFault::Drop);
+        let (_, outcome) = bench.attempt(&hcl, options.clone(), true).await.unwrap();
+        if outcome.unwrap().is_complete() {
+            assert!(step > 5);
+            break;
+        }
+        converge(&bench, &hcl).await;
+        assert!(read(&hosts[1], CONTAINERD).contains("v2.3.8"));
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -122,7 +208,7 @@ async fn old_runtime_is_refused_only_if_the_kubelet_would_not_start() {
         if starts {
             bench.plan(&hcl).await;
         } else {
-            assert_refused(&bench, &hcl, "#move-to-containerd-2").await;
+            assert_refused(&bench, &hcl, "#hand-a-runtime-over-to-quorate").await;
         }
     }
 }
@@ -188,7 +274,7 @@ async fn restore_prepares_fresh_hosts_and_no_running_node() {
     assert_eq!(read(&hosts[4], CA_KEY), read(&hosts[1], CA_KEY));
     assert_eq!(bench.plan(&moved).await.changes, [""; 0]);
 
-    let pending = moved.replace("hosts  = data", "packages = [\"jq\"]\nhosts = data");
+    let pending = moved.replace("runc_version", "packages = [\"jq\"]\nrunc_version");
     restore(&bench, &pending, &[]).await;
     assert!(!hosts[4].world().packages.contains_key("jq"));
     assert_eq!(bench.plan(&pending).await.changes.len(), 1);

@@ -91,7 +91,10 @@ pub(crate) fn hcl(revision: u32) -> String {
           swap    = false
         }}
         resource "container_runtime" "this" {{
-          host = data.host.fake
+          host        = data.host.fake
+          containerd  = {{ version = "2.3.8", mirror = null, directory = ".", checksums = {{}} }}
+          runc        = {{ version = "1.6.1", mirror = null, directory = ".", checksums = {{}} }}
+          cni_plugins = {{ version = "1.10.0", mirror = null, directory = ".", checksums = {{}} }}
         }}
         resource "host_system_user" "etcd" {{
           host = data.host.fake

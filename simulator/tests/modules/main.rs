@@ -34,6 +34,7 @@ mod missing_hosts;
 mod moved_files;
 mod never_started;
 mod new_cluster;
+mod new_machines;
 mod node_effects;
 mod nodes;
 mod observations;

@@ -70,15 +70,18 @@ impl DataSource for FakeReleases {
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let text = |name| config.attr(name).and_then(Value::as_str);
         let version = text("version").unwrap();
+        let mirror = text("mirror").unwrap_or_default();
+        let binary = |name: &'static str| (name, format!("{name} v{version}\n{mirror}"));
         let files = match self.product {
-            Product::Etcd => [
+            Product::Etcd => vec![
                 ("etcd", etcd_binary(version, text("mirror"))),
                 ("etcdctl", format!("etcdctl {version}")),
                 ("etcdutl", format!("etcdutl {version}")),
             ],
-            Product::Kubernetes => ["kubeadm", "kubelet", "kubectl"].map(|name| {
-                (name, format!("{name} v{version}\n{}", text("mirror").unwrap_or_default()))
-            }),
+            Product::Kubernetes => ["kubeadm", "kubelet", "kubectl"].map(binary).into(),
+            Product::Containerd => vec![binary("containerd")],
+            Product::Runc => vec![binary("runc")],
+            Product::CniPlugins => ["bridge", "portmap"].map(binary).into(),
         };
         let sha256 = sha256_hex(format!("{files:?}").as_bytes());
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("releases").join(&sha256);
@@ -89,7 +92,8 @@ impl DataSource for FakeReleases {
             std::fs::write(&new, content).unwrap();
             new.persist(dir.join(name)).unwrap();
         }
-        let checksums = files.map(|(name, text)| (name, sha256_hex(text.as_bytes()).into()));
+        let checksums =
+            files.into_iter().map(|(name, text)| (name, sha256_hex(text.as_bytes()).into()));
         let mut attrs: BTreeMap<_, _> = config.entries().unwrap().clone();
         attrs.insert("sha256".into(), sha256.into());
         attrs.insert("checksums".into(), Value::object(checksums));

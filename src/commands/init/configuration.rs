@@ -3,23 +3,26 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
-use std::net::{IpAddr, ToSocketAddrs as _};
+
 use std::path::Path;
-use std::str::FromStr;
 
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Look as _, Query, Reply, WorldError, join_all};
+use quorate_operations::health::new_nodes::FirstNodes;
 use quorate_operations::health::preflight;
-use quorate_operations::health::recommendations::new_cluster_out_of_support;
 use quorate_providers::downloads::DEFAULT_VERSION;
 use quorate_providers::host::routes::{self, Route};
+use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::modules::{Runner, runner_for};
+use quorate_providers::release_catalog::RELEASES;
 
 use super::kubernetes::KubernetesArgs;
-use super::layout::{HARDENING, HARDENING_FILE, Layout};
+use super::layout::{HARDENING, HARDENING_FILE, Layout, formatted};
+use super::machine::{MemberArg, SshHosts};
+use super::preparation::Preparation;
 use crate::commands::status::ssh_host;
 use crate::files::releases;
 use crate::keys::identity::now;
@@ -51,67 +54,6 @@ pub struct EtcdArgs {
     pub etcd_package: bool,
 }
 
-/// A member or a node on the command line: `infra0=root@10.0.0.6`, or `root@etcd0.example.com`.
-#[derive(Clone, Debug)]
-pub struct MemberArg {
-    pub name: String,
-    pub user: Option<String>,
-    pub address: IpAddr,
-    dns_name: Option<String>,
-}
-
-impl FromStr for MemberArg {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<MemberArg, String> {
-        let form =
-            || "expected a member such as infra0=root@10.0.0.6 or etcd0.example.com".to_owned();
-        let (name, place) = text.split_once('=').unwrap_or(("", text));
-        let (user, address) = match place.split_once('@') {
-            Some((user, address)) => (Some(user.to_owned()), address),
-            None => (None, place),
-        };
-        let in_name = |c: char| c.is_ascii_alphanumeric() || "-._".contains(c);
-        let is_name = |text: &str| !text.is_empty() && text.chars().all(in_name);
-        let is_unnamed = !text.contains('=') && address.parse::<IpAddr>().is_err();
-        let name = if is_unnamed { address.split('.').next().unwrap_or(address) } else { name };
-        let (address, dns_name) = match address.parse() {
-            _ if !is_name(name) || !user.as_deref().is_none_or(is_name) => return Err(form()),
-            Ok(address) => (address, None),
-            Err(_) if is_name(address) => (resolve(address)?, Some(address.to_lowercase())),
-            Err(_) => return Err(form()),
-        };
-        Ok(MemberArg { name: name.to_owned(), user, address, dns_name })
-    }
-}
-
-/// Returns the address of a host, because etcd cannot listen on a name. IPv4 is preferred.
-fn resolve(name: &str) -> Result<IpAddr, String> {
-    let found =
-        (name, 0).to_socket_addrs().map_err(|why| format!("cannot resolve {name}: {why}"))?;
-    let mut addresses: BTreeSet<IpAddr> =
-        found.map(|socket| socket.ip()).filter(|address| !address.is_loopback()).collect();
-    match addresses.pop_first() {
-        Some(first) if addresses.iter().all(|other| other.is_ipv4() != first.is_ipv4()) => {
-            Ok(first)
-        }
-        _ => Err(format!("{name} has no single address on a network; give the address instead")),
-    }
-}
-
-impl MemberArg {
-    /// Returns true if one of the `others` has the same name, user and address.
-    pub fn is_among(&self, others: &[MemberArg]) -> bool {
-        others.iter().any(|other| other.name == self.name && other.host() == self.host())
-    }
-
-    /// Returns the SSH destination.
-    pub fn host(&self) -> String {
-        let user = self.user.as_ref().map(|user| format!("{user}@"));
-        format!("{}{}", user.unwrap_or_default(), self.address)
-    }
-}
-
 /// What the hosts decide about the configuration.
 struct Probed {
     /// The facts of the members' hosts.
@@ -119,38 +61,50 @@ struct Probed {
     runner: Runner,
     /// The routes of the Kubernetes nodes.
     routes: Vec<Route>,
+    preparation: Preparation,
 }
 
-/// Queries the hosts, and warns about what they lack.
+/// Queries the hosts, completes their addresses, and warns about what they lack.
 fn probe(
     context: &mut Context,
-    members: &[MemberArg],
+    members: &mut [MemberArg],
     etcd: &EtcdArgs,
-    kubernetes: &KubernetesArgs,
+    kubernetes: &mut KubernetesArgs,
 ) -> Result<Probed, Stop> {
-    // The kubelet of a node belongs to kubeadm, and cannot run a member.
-    let needs_systemd =
-        etcd.etcd_package || etcd.etcd_mirror.is_some() || kubernetes.shares_machine_with(members);
     with_hosts(None, async |hosts, _| {
+        let mut machines: Vec<_> = members.iter_mut().chain(kubernetes.machines_mut()).collect();
+        let all: Vec<_> = machines.iter().map(|machine| ssh_host(&machine.host())).collect();
+        let asks = all.iter().map(|host| hosts.ask(host, vec![Query::Facts]));
+        let mut facts = facts(join_all(asks).await)?;
+        for (machine, facts) in machines.iter_mut().zip(&facts) {
+            machine.use_own_address(facts)?;
+        }
+        check_machines(members, kubernetes)?;
         let targets: Vec<_> =
             members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
         let nodes: Vec<_> = kubernetes.machines().map(|node| ssh_host(&node.host())).collect();
-        let all = targets.iter().map(|(host, _)| host).chain(&nodes);
-        let asks = all.map(|host| hosts.ask(host, vec![Query::Facts]));
-        let mut facts = facts(join_all(asks).await)?;
-        // The nodes only had to be reachable. The members' hosts decide how etcd runs.
+        // The kubelet of a node belongs to kubeadm, and cannot run a member.
+        let needs_systemd = etcd.etcd_package
+            || etcd.etcd_mirror.is_some()
+            || kubernetes.shares_machine_with(members);
+        // The members' hosts decide how etcd runs.
         facts.truncate(members.len());
         let runner = if needs_systemd { Runner::Systemd } else { runner_for(&facts) };
         let has_release = runner == Runner::Systemd && !etcd.etcd_package;
         // These are warnings, because the inputs that they name belong in the generated file.
         let mut unmet = preflight::of_defaults(hosts, &targets, has_release).await;
+        let FirstNodes { machines, problems } = kubernetes.check(hosts).await;
         let help = help!("Fix these problems before you run `{}`.", Quorate::Apply);
-        unmet.extend(
-            kubernetes.check(hosts).await.into_iter().map(|error| error.help(help.clone())),
-        );
+        for problem in problems {
+            // That advice would be to plan again.
+            let is_readiness = problem.summary == "Host not ready";
+            unmet.push(if is_readiness { problem.help(help.clone()) } else { problem });
+        }
+        let preparation = Preparation::of(&machines, kubernetes.runtime_mirror.clone());
+        unmet.extend(preparation.warning());
         unmet.into_iter().for_each(|error| context.diagnostics.push(error.as_warning()));
         let routes = join_all(nodes.iter().map(|host| routes::read(hosts, host))).await.concat();
-        Ok(Probed { facts, runner, routes })
+        Ok(Probed { facts, runner, routes, preparation })
     })
 }
 
@@ -163,7 +117,10 @@ pub fn write(
 ) -> Result<(), Stop> {
     let user = user_of(members)?;
     check_machines(members, kubernetes)?;
-    let Probed { facts, runner, routes } = probe(context, members, etcd, kubernetes)?;
+    let (mut members, mut kubernetes) = (members.to_vec(), kubernetes.clone());
+    let Probed { facts, runner, routes, preparation } =
+        probe(context, &mut members, etcd, &mut kubernetes)?;
+    let (members, kubernetes) = (&members[..], &kubernetes);
     // A download adds checksums to the lock file, which no operator would review.
     let may_download = !context.environment.is_unattended;
     if matches!(runner, Runner::Systemd) && !etcd.etcd_package && may_download {
@@ -178,7 +135,11 @@ pub fn write(
         context.ui.line(format_args!("{created}."))?;
     } else {
         let subnets = kubernetes.choose_subnets(members, &routes)?;
-        write_layout(context, &Layout { members, etcd, runner, kubernetes, subnets }, &created)?;
+        let layout = Layout { members, etcd, runner, kubernetes, subnets, preparation };
+        write_layout(context, &layout, &created)?;
+    }
+    for note in SshHosts::among(members.iter().chain(kubernetes.machines())).notes() {
+        context.ui.line(note)?;
     }
     if !Path::new(IGNORE_FILE).exists() {
         create_file(IGNORE_FILE, IGNORED)?;
@@ -192,6 +153,7 @@ pub fn write(
 /// Writes the files of a cluster with Kubernetes. `created` is what to say about its etcd.
 fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Result<(), Stop> {
     layout.kubernetes.lock_release(context)?;
+    layout.preparation.lock_releases(context)?;
     create_file(CONFIGURATION, &layout.configuration())?;
     create_file(HARDENING_FILE, HARDENING)?;
     let (version, pods) = (layout.kubernetes.version(), layout.subnets.pods);
@@ -202,9 +164,11 @@ fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Re
     ] {
         context.ui.line(line)?;
     }
-    if let Some(warning) = new_cluster_out_of_support(version, now()) {
-        context.diagnostics.push(warning);
+    for note in layout.preparation.notes() {
+        context.ui.line(note)?;
     }
+    let warning = minor_of(version).and_then(|it| RELEASES.new_cluster_out_of_support(it, now()));
+    context.diagnostics.extend_with(warning);
     Ok(())
 }
 
@@ -325,22 +289,25 @@ fn configuration(members: &[MemberArg], user: Option<&str>, runner: Runner, more
         let key = quoted(&member.name);
         format!("    {key:width$} = \"{}\"{name}\n", member.address)
     };
+    let ssh_hosts = SshHosts::among(members);
+    let hosts = ssh_hosts.input(members).map(|input| format!("  {input}\n")).unwrap_or_default();
+    let data = ssh_hosts.block().map(|block| block + "\n").unwrap_or_default();
     let members: String = members.iter().map(row).collect();
     let user =
         user.map(|user| format!("\n  # The SSH user for all hosts.\n  host_user = \"{user}\"\n"));
-    format!(
-        r#"module "etcd" {{
+    formatted(format!(
+        r#"{data}module "etcd" {{
   source = "{}"
 {}
   # Edit this map to add, replace or remove members. They join and leave one at a time.
   members = {{
 {members}  }}
-{more}}}
+{hosts}{more}}}
 
 {ENDPOINTS_OUTPUT}"#,
         runner.module(),
         user.unwrap_or_default()
-    )
+    ))
 }
 
 /// Quotes a string, so that HCL does not take it for a template.
@@ -384,6 +351,7 @@ mod tests {
         for (given, user, runner, lines) in [
             (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 23),
             (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 24),
+            (&["a=203.0.113.6,10.0.0.6"][..], None, Runner::Systemd, 34),
         ] {
             let members = members(given);
             assert_eq!(user_of(&members).unwrap(), user);

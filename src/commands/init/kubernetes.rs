@@ -4,13 +4,14 @@ use std::net::{IpAddr, SocketAddr};
 
 use clap::Args as ClapArgs;
 use quorate_engine::diag::{Diagnostic, ErrorKind};
-use quorate_engine::world::{Look, join_all};
-use quorate_operations::health::new_nodes;
-use quorate_providers::downloads::{ConfiguredVersion, DEFAULT_KUBERNETES_VERSION, Product};
+use quorate_engine::world::Look;
+use quorate_operations::health::new_nodes::{self, FirstNodes};
+use quorate_providers::downloads::{ConfiguredVersion, Product};
 use quorate_providers::host::routes::Route;
 use quorate_providers::kubeadm::checks::subnets::{Subnets, address_in};
+use quorate_providers::kubeadm::resource::readiness::NewNode;
 
-use super::configuration::MemberArg;
+use super::machine::MemberArg;
 use crate::commands::status::ssh_host;
 use crate::files::releases;
 use crate::process::context::Context;
@@ -44,6 +45,10 @@ pub struct KubernetesArgs {
     /// Fetch the Kubernetes release from this base URL or directory instead of dl.k8s.io.
     #[arg(long, value_name = "URL|DIR", requires = "nodes")]
     pub kubernetes_mirror: Option<String>,
+    /// Fetch containerd, runc and the CNI plugins from this base URL or directory instead of
+    /// github.com.
+    #[arg(long, value_name = "URL|DIR", requires = "nodes")]
+    pub runtime_mirror: Option<String>,
 }
 
 /// Returns true for a lowercase DNS name, which is also what a Node may be called.
@@ -77,17 +82,29 @@ fn endpoint(text: &str) -> Result<String, &'static str> {
 }
 
 impl KubernetesArgs {
-    /// Returns an error for each node that lacks something that kubeadm needs.
-    pub async fn check(&self, look: &dyn Look) -> Vec<Diagnostic> {
-        let checks = self
-            .machines()
-            .map(async |node| new_nodes::of_defaults(look, &ssh_host(&node.host())).await);
-        join_all(checks).await.into_iter().flatten().collect()
+    /// Looks at the machines as the first plan will.
+    pub async fn check(&self, look: &dyn Look) -> FirstNodes {
+        let mut nodes = Vec::new();
+        for machine in self.machines() {
+            let is_control_plane = machine.is_among(&self.nodes);
+            let address = machine.address.to_string();
+            let node = NewNode::with_defaults(is_control_plane, address, self.version());
+            nodes.push((machine.name.as_str(), ssh_host(&machine.host()), node));
+        }
+        // kubeadm creates the cluster on the control plane node with the first name.
+        nodes.sort_by_key(|(name, _, node)| (!node.is_control_plane, *name));
+        let nodes: Vec<_> = nodes.into_iter().map(|(_, host, node)| (host, node)).collect();
+        new_nodes::of_defaults(look, &nodes).await
     }
 
     /// Returns the control plane nodes, and then the workers.
     pub fn machines(&self) -> impl Iterator<Item = &MemberArg> {
         self.nodes.iter().chain(&self.workers)
+    }
+
+    /// Like [`KubernetesArgs::machines`].
+    pub fn machines_mut(&mut self) -> impl Iterator<Item = &mut MemberArg> {
+        self.nodes.iter_mut().chain(&mut self.workers)
     }
 
     /// Returns true if a member is a node too.
@@ -98,25 +115,17 @@ impl KubernetesArgs {
     /// Returns the release to install.
     pub fn version(&self) -> &str {
         let given = self.kubernetes_version.as_deref();
-        given.unwrap_or(DEFAULT_KUBERNETES_VERSION).trim_start_matches('v')
+        given.unwrap_or(Product::Kubernetes.default_version()).trim_start_matches('v')
     }
 
-    /// Adds the release to the lock file. That precedes the configuration, so that the same command
-    /// can be repeated with another version or mirror.
+    /// Adds the release to the lock file.
     pub fn lock_release(&self, context: &Context) -> Result<(), Diagnostic> {
         let mirror = self.kubernetes_mirror.as_deref();
         let version = ConfiguredVersion::new(Product::Kubernetes, self.version(), mirror)?;
-        let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
-        // The warnings come up again when `init` locks the releases of the configuration.
-        let Err(mut error) = store.lock(&version) else { return Ok(()) };
-        error.detail.push_str(" No configuration was written.");
-        if error.kind == Some(ErrorKind::ChecksumMismatch) {
-            return Err(error);
-        }
-        Err(error.help(
-            "Check -kubernetes-version, the network and HTTPS_PROXY, or pass -kubernetes-mirror \
-             with a URL or directory that contains vVERSION/bin/linux/ARCH.",
-        ))
+        let help = "Check -kubernetes-version, the network and HTTPS_PROXY, or pass \
+                    -kubernetes-mirror with a URL or directory that contains \
+                    vVERSION/bin/linux/ARCH.";
+        lock(context, &version, help)
     }
 
     /// Chooses subnets that overlap neither the machines, nor their `routes`, nor the endpoint.
@@ -141,6 +150,19 @@ impl KubernetesArgs {
                 .help("Check `ip route` on the hosts, and remove the routes that they do not need.")
         })
     }
+}
+
+/// Adds a release to the lock file. That precedes the configuration, so that the same command can be
+/// repeated with another version or mirror, as `help` says.
+pub fn lock(context: &Context, version: &ConfiguredVersion, help: &str) -> Result<(), Diagnostic> {
+    let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
+    // The warnings come up again when `init` locks the releases of the configuration.
+    let Err(mut error) = store.lock(version) else { return Ok(()) };
+    error.detail.push_str(" No configuration was written.");
+    if error.kind == Some(ErrorKind::ChecksumMismatch) {
+        return Err(error);
+    }
+    Err(error.help(help))
 }
 
 #[cfg(test)]

@@ -8,19 +8,18 @@ use quorate_providers::downloads::DEFAULT_VERSION;
 use quorate_providers::kubeadm::checks::subnets::Subnets;
 use quorate_providers::modules::Runner;
 
-use super::configuration::{CONFIGURATION, EtcdArgs, MemberArg, SNAPSHOTS, literal, quoted};
+use super::configuration::{CONFIGURATION, EtcdArgs, SNAPSHOTS, literal, quoted};
 use super::kubernetes::KubernetesArgs;
+use super::machine::{MemberArg, SshHosts};
+use super::preparation::Preparation;
 
 /// The name of the file with the audit log and the other CIS settings.
 pub const HARDENING_FILE: &str = "hardening.hcl";
 /// Its content.
 pub const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");
 
-const PREPARATION: &str = r#"module "preparation" {
-  source = "builtin:host-preparation"
-  hosts  = module.kubernetes.hosts
-}
-"#;
+/// kubeadm's default.
+const SERVICE_SUBNET: &str = "10.96.0.0/12";
 
 /// The inputs of a member that shares its machine with pods. Its weights are the largest, and the
 /// kernel kills any pod first when memory runs out.
@@ -36,6 +35,7 @@ pub struct Layout<'a> {
     pub runner: Runner,
     pub kubernetes: &'a KubernetesArgs,
     pub subnets: Subnets,
+    pub preparation: Preparation,
 }
 
 impl Layout<'_> {
@@ -48,10 +48,26 @@ impl Layout<'_> {
             let machines = format!("machines = {}", addresses(self.members));
             blocks.push(block("locals", &[comment.to_owned(), machines]));
         }
-        blocks.extend([self.etcd_module(), PREPARATION.to_owned(), self.kubernetes_module()]);
-        let text = blocks.join("\n");
-        // `init` loads the file next, and would report a syntax error with its line.
-        syntax::format(&text, Sources::default().add(CONFIGURATION, text.as_str())).unwrap_or(text)
+        blocks.extend(self.ssh_hosts().block());
+        blocks.extend([self.etcd_module(), self.preparation_module(), self.kubernetes_module()]);
+        formatted(blocks.join("\n"))
+    }
+
+    fn ssh_hosts(&self) -> SshHosts<'_> {
+        SshHosts::among(self.members.iter().chain(self.kubernetes.machines()))
+    }
+
+    fn preparation_module(&self) -> String {
+        let Subnets { pods, services } = self.subnets;
+        let services = services.map_or(SERVICE_SUBNET.to_owned(), |subnet| subnet.to_string());
+        let mut internal = vec![pods.to_string(), services];
+        internal.extend(self.kubernetes.nodes.iter().map(|node| node.address.to_string()));
+        let mut lines = vec![
+            string("source", "builtin:host-preparation"),
+            "hosts = module.kubernetes.hosts".to_owned(),
+        ];
+        lines.extend(self.preparation.inputs(&internal));
+        block(r#"module "preparation""#, &lines)
     }
 
     fn are_members_the_nodes(&self) -> bool {
@@ -77,6 +93,7 @@ impl Layout<'_> {
         let mut lines = vec![string("source", self.runner.module())];
         // The runbooks add and remove members by line, as in a configuration without Kubernetes.
         lines.extend(self.machines("members", self.members, &addresses_by_line(self.members)));
+        lines.extend(self.ssh_hosts().input(self.members));
         if !self.etcd.etcd_package {
             lines.push(string("etcd_version", DEFAULT_VERSION));
         }
@@ -94,6 +111,7 @@ impl Layout<'_> {
         let mut lines =
             vec![string("source", "builtin:control-plane"), "etcd = module.etcd".into()];
         lines.extend(self.machines("nodes", nodes, &addresses(nodes)));
+        lines.extend(self.ssh_hosts().input(self.kubernetes.machines()));
         lines.push(if workers.is_empty() {
             "node_registration = { nodes = { taints = [] } } # the nodes take pods".to_owned()
         } else {
@@ -126,6 +144,12 @@ impl Layout<'_> {
             }}"
         )
     }
+}
+
+/// Aligns and indents a generated file.
+pub fn formatted(text: String) -> String {
+    // `init` loads the file next, and would report a syntax error with its line.
+    syntax::format(&text, Sources::default().add(CONFIGURATION, text.as_str())).unwrap_or(text)
 }
 
 fn block(header: &str, lines: &[String]) -> String {
@@ -174,7 +198,9 @@ mod tests {
         let InitArgs { members, etcd, kubernetes, .. } = &Init::parse_from(command).args;
         check_machines(members, kubernetes).map_err(|error| error.summary)?;
         let subnets = kubernetes.choose_subnets(members, &[]).unwrap();
-        let layout = Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets };
+        let preparation = Preparation::of(&[], None);
+        let layout =
+            Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets, preparation };
         let text = layout.configuration();
         assert_valid([(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING)].into_iter().collect());
         Ok(text)
@@ -202,6 +228,16 @@ mod tests {
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
             assert!(text.contains(r#"podSubnet = "10.244.0.0/16""#), "{text}");
         }
+    }
+
+    #[test]
+    fn module_gets_the_ssh_addresses_of_only_its_own_machines() {
+        let machines = "a=203.0.113.6,10.0.0.6 -node a=203.0.113.6,10.0.0.6 \
+                        -worker b=203.0.113.7,10.0.0.7 -worker c=10.0.0.8";
+        let text = written(&format!("{machines} -control-plane-endpoint=lb")).unwrap();
+        assert!(text.contains(r#"machines = { a = "10.0.0.6" }"#), "{text}");
+        assert!(text.contains("    a = data.host.ssh[\"a\"]\n  }"), "{text}");
+        assert!(text.contains("= data.host.ssh\n"), "{text}");
     }
 
     #[test]

@@ -11,8 +11,9 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Backend, Overwrite};
 use quorate_providers::backend::{Kind, Settings};
 
-use super::configuration::{EtcdArgs, MemberArg};
+use super::configuration::EtcdArgs;
 use super::kubernetes::KubernetesArgs;
+use super::machine::MemberArg;
 use crate::args::switch;
 use crate::backend::{
     SavedBackend, audit, configured_settings, connect, lock, setting_text, verify_locking,
@@ -25,7 +26,8 @@ use crate::ui::MIGRATE;
 #[derive(Clone, Debug, Default, ClapArgs)]
 #[command(mut_arg("input", switch))]
 pub struct InitArgs {
-    /// Generate a configuration for a new cluster with these members.
+    /// Generate a configuration for a new cluster with these members. If SSH uses another address
+    /// than the cluster, add the cluster's after a comma.
     #[arg(value_name = "NAME=[USER@]ADDRESS")]
     pub members: Vec<MemberArg>,
     /// The etcd installation of a new cluster.

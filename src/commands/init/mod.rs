@@ -3,7 +3,9 @@
 pub mod configuration;
 pub mod kubernetes;
 mod layout;
+pub mod machine;
 pub mod migrate;
+mod preparation;
 
 use std::path::Path;
 use std::{fs, io};

@@ -34,6 +34,7 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
             let first = setting.new.as_ref().and_then(|keys| keys.elements()?.first()?.as_str());
             first != Some("identity")
         }
+        ("container_runtime", "sandbox_image") => value.starts_with("registry.k8s.io/pause:"),
         // A node's first taints move no pod.
         (_, "taints") => true,
         _ => false,

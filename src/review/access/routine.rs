@@ -159,6 +159,8 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
     }
     match (comparison.kind(), setting.attribute.as_str()) {
         (_, "cluster_configuration") => is_routine_cluster_field(&setting.key),
+        ("host_kernel", "sysctls") => setting.key.starts_with("fs.inotify."),
+        ("container_runtime", "containerd" | "runc" | "cni_plugins") => setting.key == "version",
         (_, "kubelet_configuration") => {
             setting.key.split('.').next().is_some_and(|section| KUBELET_FIELDS.contains(&section))
         }

@@ -87,12 +87,29 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         }
         (_, "ca") => comparison.is_generated || !setting.key.is_empty(),
         // These are digests of other settings.
-        ("systemd_service", "restart_on") => true,
+        ("systemd_service" | "container_runtime", "restart_on") => true,
+        ("container_runtime", "containerd" | "runc" | "cni_plugins") => {
+            follows_from_version(comparison, setting)
+        }
+        // That file has its own line.
+        ("container_runtime", "environment_file") => true,
         ("host_file", "sha256") if has_content => true,
         _ if is_member(&comparison.object.addr) => is_derived_for_member(comparison, setting),
         _ if comparison.is_generated => is_derived_by_module(comparison, setting),
         _ => false,
     }
+}
+
+/// Returns true for the directory and the checksums of a release that gets a line for its version or
+/// its mirror. Other checksums for the same release are listed. A new host may have another
+/// architecture.
+fn follows_from_version(runtime: &Comparison<'_>, setting: &Setting) -> bool {
+    if matches!(setting.key.as_str(), "version" | "mirror") {
+        return false;
+    }
+    let [old, new] = [runtime.old(), runtime.after()]
+        .map(|side| text(side?.attr(&setting.attribute)?, "version"));
+    runtime.is_new() || old != new || setting.key == "directory"
 }
 
 /// Tells `cp0.address` from `cp0.host.address`, which the node's own objects have too.

@@ -16,10 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_engine::world::{Content, Expect, Op, Reply, StepResults, Tracker, WorldError};
+use quorate_engine::world::{
+    Content, Expect, Op, PROXY_FILE, Reply, StepResults, Tracker, WorldError,
+};
 
 use super::{Answer, Request, Scripts, body, decode, start};
 use crate::account::is_valid_name;
+use crate::compression::CompressedFiles;
 use crate::path::{check_step, parent, temp_path};
 use crate::{error, sh};
 
@@ -46,9 +49,10 @@ pub(crate) fn request(
     scripts: &Scripts,
     objects: &[Vec<Op>],
     pods: &start::PodSettings,
+    compressed: &CompressedFiles,
 ) -> Request {
-    let mut writer =
-        Writer { root: &scripts.root, script: scripts.preamble() + LIBRARY, payload: vec![] };
+    let script = scripts.preamble() + LIBRARY;
+    let mut writer = Writer { root: &scripts.root, script, payload: vec![], compressed };
     let involves_kubelet =
         |op: &Op| matches!(op, Op::PullImage { .. } | Op::TestPod { .. } | Op::StopOrphan { .. });
     if objects.iter().flatten().any(involves_kubelet) {
@@ -59,7 +63,10 @@ pub(crate) fn request(
     }
     writer.script.push_str("printf '@end\\n'\n");
     let limit = Duration::from_secs(60 + objects.iter().flatten().map(extra_timeout).sum::<u64>());
-    Request::new(&writer.script, &writer.payload, limit)
+    Request {
+        compressed: compressed.clone(),
+        ..Request::new(&writer.script, &writer.payload, limit)
+    }
 }
 
 /// Returns the seconds that a step adds to the base timeout.
@@ -85,6 +92,7 @@ struct Writer<'a> {
     root: &'a str,
     script: String,
     payload: Vec<&'a Content>,
+    compressed: &'a CompressedFiles,
 }
 
 impl<'a> Writer<'a> {
@@ -97,10 +105,21 @@ impl<'a> Writer<'a> {
         sh::quote(parent(&format!("{}{path}", self.root)))
     }
 
+    /// Returns the size of the compressed form of a file, if it is sent that way.
+    fn compressed_size(&self, content: &Content) -> Option<u64> {
+        let Content::File(file) = content else { return None };
+        Some(self.compressed.get(&file.sha256)?.size)
+    }
+
+    /// Returns the number of bytes that a file takes in the input.
+    fn sent_size(&self, content: &Content) -> Option<u64> {
+        self.compressed_size(content).or(content.size())
+    }
+
     /// Writes the steps of one object as a chain of commands that stops at the first failure.
     fn object(&mut self, index: usize, ops: &'a [Op]) {
         let size = |op: &Op| match op {
-            Op::WriteFile { content, .. } => content.size().map_or(0, |size| size + 2),
+            Op::WriteFile { content, .. } => self.sent_size(content).map_or(0, |size| size + 2),
             _ => 0,
         };
         let mut chain = vec![format!("object {index} {}", ops.iter().map(size).sum::<u64>())];
@@ -173,9 +192,10 @@ impl<'a> Writer<'a> {
             let Op::WriteFile { path, mode, owner, group, content, .. } = op else { continue };
             let staging = self.path(&temp_path(&staged_as(path, &ops[..at])));
             chain.push(format!(
-                "stage {at} {dir} {staging} {size} {mode:04o} {accounts}",
+                "stage {at} {dir} {staging} {size} {mode:04o} {accounts}{encoding}",
                 dir = self.directory(path),
-                size = content.size().unwrap_or_default(),
+                size = self.sent_size(content).unwrap_or_default(),
+                encoding = if self.compressed_size(content).is_some() { " gzip" } else { "" },
                 accounts = sh::join([owner, group]),
             ));
             if let Content::File(file) = content {
@@ -274,7 +294,7 @@ impl<'a> Writer<'a> {
                 format!("unit {UNIT_LIMIT} {} {}", verb.as_str(), sh::quote(name))
             }
             Op::InstallPackages { packages } => {
-                format!("install {PACKAGES_LIMIT} {}", sh::join(packages))
+                format!("install {PACKAGES_LIMIT} {} {}", self.path(PROXY_FILE), sh::join(packages))
             }
             Op::HoldPackages { packages, is_held } => {
                 let verb = if *is_held { "hold" } else { "unhold" };
@@ -284,7 +304,7 @@ impl<'a> Writer<'a> {
                 )
             }
             Op::RemovePackages { packages } => {
-                format!("apt {PACKAGES_LIMIT} remove -- {}", sh::join(packages))
+                format!("uninstall {PACKAGES_LIMIT} {}", sh::join(packages))
             }
             Op::Run { argv, limit, .. } => run(argv, limit.as_secs()),
             Op::Compute { .. } | Op::Call { .. } | Op::Await { .. } => {

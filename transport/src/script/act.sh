@@ -72,15 +72,17 @@ rename() { mv -fT -- "${2%/*}/${1##*/}" "$2"; }
 # Like rename, but makes a hard link.
 hard_link() { ln -fPT -- "${2%/*}/${1##*/}" "$2"; }
 # Copies $1 bytes of input to a new file with mode $2, owner $3 and group $4, and moves it to the
-# name $5 in the parent of directory $6. No other user can open or replace the file in that private
-# directory. `install` drops inherited ACL entries. A default ACL would override the umask.
+# name $5 in the parent of directory $7. If $6 is set, the input is compressed.
+# No other user can open or replace the file in that private directory.
+# `install` drops inherited ACL entries. A default ACL would override the umask.
 receive() (
-    cd -P -- "$6" || exit
+    cd -P -- "$7" || exit
     case $(stat -c %u:%a .) in
     "$u":700 | "$u":2700) ;;
-    *) echo "A user other than root can replace files in $6" && exit "$UNTRUSTED" ;;
+    *) echo "A user other than root can replace files in $7" && exit "$UNTRUSTED" ;;
     esac
-    head -c "$1" | command install -T -m "$2" -o "$3" -g "$4" -- /dev/stdin "$5" &&
+    if [ -n "$6" ]; then head -c "$1" | gzip -d; else head -c "$1"; fi |
+        command install -T -m "$2" -o "$3" -g "$4" -- /dev/stdin "$5" &&
         mv -fT -- "$5" "../$5" || { rm -f -- "$5"; exit 1; }
 )
 parents() {
@@ -106,14 +108,15 @@ parents() {
     done
 }
 # For step $1, writes $4 bytes of input to the temporary path $3 in directory $2, with mode $5,
-# owner $6 and group $7. A killed script may have left the private directory behind.
+# owner $6 and group $7. If $8 is set, the input is compressed.
+# A killed script may have left the private directory behind.
 stage() {
     S=$1
     parents "$2" "$1" || return 1
     discard "$3"
     [ -d "$3.d" ] || try at "$3.d" mkdir -m 700 -- || return 1
     T=$T$NL$3 N=$((N + 1))
-    e=$(pinned "$3.d" /. receive "$4" "$5" "$6" "$7" "${3##*/}" 2>&1)
+    e=$(pinned "$3.d" /. receive "$4" "$5" "$6" "$7" "${3##*/}" "${8:-}" 2>&1)
     r=$?
     (at "$3.d" rmdir --) >/dev/null 2>&1
     if [ "$r" = 0 ] && read -r m && [ "$m" = . ]; then
@@ -229,7 +232,13 @@ set_aside() {
 }
 # Sets the umask, so that the login's does not decide who can use a command's files.
 attempt() {
-    e=$(umask 022; t=$(($1 * SCALE)); shift; timeout -k 5 "$t" "$@" 2>&1 </dev/null)
+    e=$(
+        umask 022
+        t=$(($1 * SCALE))
+        shift
+        case ${1##*/} in kubeadm | kubectl) without_proxy ;; esac
+        timeout -k 5 "$t" "$@" 2>&1 </dev/null
+    )
     r=$? failure_kind=x
     case $r in
     124) failure_kind=t e="$e${NL}The command timed out after $(($1 * SCALE)) seconds and was stopped." ;;
@@ -302,10 +311,39 @@ apt() {
     retry_while_locked "$l" env SYSTEMD_OFFLINE=1 DEBIAN_FRONTEND=noninteractive apt-get -qy \
         -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold "$@"
 }
-install() {
+# dnf waits for its lock by itself. By default, it would also remove what a package has pulled in.
+run_dnf() {
     l=$1
     shift
+    run "$l" env SYSTEMD_OFFLINE=1 dnf -qy --setopt=clean_requirements_on_remove=False "$@"
+}
+# Exports the variables in file $1, if it exists. A password must not become an argument.
+use_proxy_in() {
+    [ -f "$1" ] || return 0
+    without_proxy
+    while read -r line; do export "${line?}"; done <"$1"
+}
+# Installs the packages after $2, with the time limit $1 and the proxy in file $2.
+install() (
+    l=$1
+    use_proxy_in "$2"
+    shift 2
+    if uses_dnf; then
+        # dnf selects a version with NAME-VERSION.
+        for p in "$@"; do
+            shift
+            case $p in *=*) p=${p%%=*}-${p#*=} ;; esac
+            set -- "$@" "$p"
+        done
+        run_dnf "$l" install "$@"
+        exit
+    fi
     # The package lists may be empty or stale, so update them if the first attempt fails.
-    (apt "$l" install --allow-downgrades -- "$@") >/dev/null && return 0
+    (apt "$l" install --allow-downgrades -- "$@") >/dev/null && exit
     apt "$l" update && apt "$l" install --allow-downgrades -- "$@"
+)
+uninstall() {
+    l=$1
+    shift
+    if uses_dnf; then run_dnf "$l" remove "$@"; else apt "$l" remove -- "$@"; fi
 }

@@ -17,7 +17,8 @@ use quorate_engine::world::{
 };
 
 use super::{
-    Answer, Request, Scripts, body, decode, evidence, facts, mounts, process_settings, readers,
+    Answer, Request, Scripts, body, decode, evidence, facts, inventory, mounts, process_settings,
+    readers,
 };
 use crate::machine::Answers;
 use crate::{error, path, sh};
@@ -61,6 +62,10 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             }
             Query::Certificates { path } => {
                 commands.push(format!("certificates {index} {}", word(path)));
+            }
+            Query::Inventory { tools, modules } => {
+                let lists = sh::join([tools.join(" "), modules.join(" ")]);
+                commands.push(format!("{}answer {index} inventory {lists}", inventory::LIBRARY));
             }
             Query::KubeadmVersion => commands.push(format!("kubeadm_version {index}")),
             Query::KubeletVersion => commands.push(format!("kubelet_version {index}")),
@@ -526,6 +531,9 @@ impl<'a> ScriptOutput<'a> {
             Query::Firewalls => {
                 Ok(self.parsed(index, |text| Reply::Firewalls(evidence::firewalls(text))))
             }
+            Query::Inventory { tools, modules } => Ok(self.parsed(index, |text| {
+                Reply::Inventory(Box::new(inventory::parse(text, tools, modules)))
+            })),
             Query::Listing { .. } => Ok(self.listing(index)),
             Query::Names { path } => self.directory_names(host, path, index),
             Query::PathWalk { .. } => Ok(self.names(index)),

@@ -168,7 +168,14 @@ units() {
 }
 packages() {
     printf '@packages\n'
-    dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@" 2>/dev/null
+    if uses_dnf; then
+        # A name can be one that another package provides, as iptables-nft does iptables.
+        for f in "$@"; do
+            a=$(rpm -q --whatprovides --qf '%{VERSION}-%{RELEASE}\n' -- "$f") && echo "installed $f ${a##*"$NL"}"
+        done
+    else
+        dpkg-query -W -f '${db:Status-Status} ${Package} ${Version}\n' -- "$@"
+    fi 2>/dev/null
     printf '@content\n'
 }
 held() {
@@ -208,6 +215,7 @@ kubeadm_dry_run() (
     has_kubeadm && d=$(mktemp -d /run/quorate.kubeadm.XXXXXX) || exit 0
     trap 'rm -rf -- "$d"' EXIT
     trap 'exit 1' HUP INT TERM PIPE
+    without_proxy
     export KUBEADM_INIT_DRYRUN_DIR="$d/out"
     mkdir -- "$d/out" && printf %s "$2" >"$d/in" || exit 0
     k() { timeout $((12 * SCALE)) kubeadm "$@" "$d/in" >"$d/printed" 2>"$d/errors" </dev/null; }
@@ -442,6 +450,7 @@ tools() {
         find) find / -maxdepth 0 -printf '' ;;
         setpriv) setpriv --version ;;
         /*) [ -x "$f" ] || { why="$f is not installed" && return; } ;;
+        *'|'*) command -v "${f%|*}" || command -v "${f#*|}" ;;
         *) command -v "$f" ;;
         esac || why=${why:+$why, }$f
     done

@@ -62,6 +62,7 @@ facts() {
         printf 'containerd %s\n' "$(printf %s "$d" | base64 -w 0)"
     fi
     for f in /etc/kubernetes/*.conf /etc/kubernetes/pki/*.key /etc/kubernetes/pki/etcd/ca.key \
+        /etc/kubernetes/quorate-init.yaml /etc/kubernetes/kubeadm-join.yaml \
         /etc/kubernetes/manifests/* /var/lib/etcd/member /var/lib/etcd/*/member; do
         if [ -e "$f" ]; then printf 'there %s\n' "$f"; fi
     done

@@ -11,6 +11,7 @@ mod evidence;
 pub mod facts;
 mod fields;
 mod formats;
+mod inventory;
 mod mounts;
 mod process_settings;
 mod readers;
@@ -24,6 +25,7 @@ use quorate_engine::world::{Content, LocalFile, Tracker};
 use zeroize::Zeroizing;
 
 use super::binary_cache::BinaryCache;
+use super::compression::{CompressedFiles, Compressor};
 use super::known_files::KnownFiles;
 use super::sh;
 
@@ -81,6 +83,8 @@ pub struct Scripts {
     pub binaries: Arc<BinaryCache>,
     /// The contents that have been read.
     pub files: KnownFiles,
+    /// The executables that have been compressed for any host.
+    pub(crate) compressor: Arc<Compressor>,
 }
 
 impl Scripts {
@@ -98,6 +102,8 @@ pub struct Request {
     pub input: Zeroizing<Vec<u8>>,
     /// Local files to stream into the input, each at its byte offset.
     pub files: Vec<(usize, LocalFile)>,
+    /// What is sent in place of some of those files.
+    pub(crate) compressed: CompressedFiles,
     /// The time limit.
     pub limit: Duration,
     /// The tracker of each object whose steps the script runs.
@@ -151,7 +157,8 @@ impl Request {
             input.extend_from_slice(in_memory(part));
             input.extend_from_slice(b".\n");
         }
-        Request { input, files, limit: scaled(limit), trackers: Vec::new() }
+        let (compressed, trackers) = Default::default();
+        Request { input, files, compressed, limit: scaled(limit), trackers }
     }
 }
 

@@ -50,8 +50,10 @@ pub(super) fn explain_obstacles(diagnostics: &mut Diagnostics) {
     // If any file is in use, the advice must not be to remove files.
     let merged = if let Some(summary) = obstacles.iter().find_map(|obstacle| obstacle.in_use) {
         files_in_use_error(summary, &obstacles)
-    } else if obstacles.iter().any(|obstacle| obstacle.removed_by.is_some()) {
-        leftover_files_error(&obstacles)
+    } else if obstacles.iter().any(|obstacle| obstacle.leftovers.is_some()) {
+        diagnostics.retain(|error| error.obstacle.is_none());
+        leftovers_errors(&obstacles).into_iter().for_each(|error| diagnostics.push(error));
+        return;
     } else if obstacles.iter().any(|obstacle| obstacle.blocks_move) {
         blocked_move_error(&obstacles)
     } else if let [only] = &refusals[..] {
@@ -79,31 +81,19 @@ fn with_imports(error: Diagnostic, refusals: &[Diagnostic]) -> Diagnostic {
     error.help(help).next(NextStep::Import { objects })
 }
 
-/// Reports files left behind by another tool, with the command that removes them.
-fn leftover_files_error(obstacles: &[&Obstacle]) -> Diagnostic {
-    let commands: BTreeMap<&str, &str> = obstacles
+/// Reports the other installation on each host that has one, and then the files on the other hosts.
+fn leftovers_errors(obstacles: &[&Obstacle]) -> Vec<Diagnostic> {
+    let by_host: BTreeMap<&str, &Diagnostic> = obstacles
         .iter()
-        .filter_map(|obstacle| Some((&*obstacle.host, obstacle.removed_by?)))
+        .filter_map(|obstacle| Some((&*obstacle.host, obstacle.leftovers.as_deref()?)))
         .collect();
-    let run = commands.iter().map(|(host, command)| format!("  - {host}: {command}"));
-    let has_other_hosts = obstacles.iter().any(|obstacle| !commands.contains_key(&*obstacle.host));
-    let others = if has_other_hosts {
-        help!("\nOn the other hosts: {}", unknown_owner_help())
-    } else {
-        Help::default()
-    };
-    let detail = format!(
-        "Another tool left files behind at paths that this plan would create:\n{}\nNothing was \
-         changed.",
-        places(obstacles)
-    );
-    let help = help!(
-        "No running process was found to use them. To remove them and the tool's other leftovers, \
-         run on each host:\n{}{}",
-        rows(run),
-        others
-    );
-    Diagnostic::error("Files already exist", detail).help(help)
+    let mut others = obstacles.to_vec();
+    others.retain(|obstacle| !by_host.contains_key(&*obstacle.host));
+    let mut errors: Vec<Diagnostic> = by_host.into_values().cloned().collect();
+    if !others.is_empty() {
+        errors.push(unmanaged_files_error(&others));
+    }
+    errors
 }
 
 /// Reports files at the paths that objects move to. An `import` block cannot take them over.

@@ -54,7 +54,11 @@ fn missing_address(facts: &Facts, listens: &[SocketAddr]) -> Option<String> {
             || addresses.iter().any(|address| address.parse() == Ok(ip))
     };
     let foreign = listens.iter().map(SocketAddr::ip).find(|ip| !can_bind(*ip))?;
-    Some(format!("{foreign} is not one of its addresses: it has {}", addresses.join(", ")))
+    Some(format!(
+        "{foreign} is not one of its addresses: it has {}. Declare one of those. If only SSH uses \
+         {foreign}, see docs/network-layouts.md, \"Cloud machines with two addresses\"",
+        addresses.join(", ")
+    ))
 }
 
 fn clock_skew(facts: &Facts) -> Option<String> {

@@ -21,7 +21,7 @@
 
 use std::sync::{Arc, LazyLock};
 
-use quorate_engine::diag::{Diagnostic, Obstacle};
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
@@ -35,7 +35,7 @@ use zeroize::Zeroizing;
 use super::facts::Facts;
 use super::keep_existing::{self, KeepExistingConfig};
 use super::place::{self, Parents, Place};
-use super::steps;
+use super::{files, steps};
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::{attrs, import_id};
 
@@ -169,7 +169,7 @@ impl FileSpec {
     }
 
     /// Returns the precondition for creating the file, which depends on `overwrite`.
-    fn expect_new(&self, found: Option<&FileSpec>) -> Result<Expect, Refusal> {
+    fn expect_new(&self, config: &Value, found: Option<&FileSpec>) -> Result<Expect, Refusal> {
         // Unknown content is compared on the host at apply time.
         let is_other = |found: &&FileSpec| {
             let wanted = self.file.digest();
@@ -178,7 +178,7 @@ impl FileSpec {
         let overwrites = self.file.overwrite.known == Some(true);
         match found.filter(is_other) {
             Some(other) if overwrites => Ok(other.expected()),
-            Some(_) => Err(already_exists(&self.place)),
+            Some(_) => Err(already_exists(config, &self.place)),
             None if overwrites && found.is_none() => Ok(Expect::Anything),
             None => Ok(Expect::AbsentOrSame),
         }
@@ -186,10 +186,11 @@ impl FileSpec {
 }
 
 /// Returns the error for an existing file that is not in the state.
-fn already_exists(Place { host, path, .. }: &Place) -> Refusal {
+fn already_exists(config: &Value, Place { host, path, .. }: &Place) -> Refusal {
     let detail = format!("{path} on {} already exists with different content.", **host);
     let help = "Inspect the file on the host. To let Quorate replace it, import it.";
-    let obstacle = Obstacle::at(host.to_string(), path.clone());
+    // API servers that trust another CA use another etcd.
+    let obstacle = files::obstacle(config, host, path, path.ends_with("/pki/etcd/ca.crt"));
     Refusal::of("path", Diagnostic::error("File exists", detail).help(help).because_of(obstacle))
 }
 
@@ -226,7 +227,7 @@ fn awaits_facts(request: &PlanRequest<'_>, prior: &Value) -> bool {
 
 /// Verifies the digest of a local file. The error omits the actual digest, with which a
 /// configuration could upload any file that it cannot otherwise read.
-fn read(source: &str, sha256: &str) -> Result<Content, Refusal> {
+pub(super) fn read(source: &str, sha256: &str) -> Result<Content, Refusal> {
     let refuse = |detail| Refusal::of("source", Diagnostic::error("Invalid source file", detail));
     let file =
         local_file(source.as_ref()).map_err(|error| refuse(format!("{source}: {error}.")))?;
@@ -294,7 +295,7 @@ impl Resource for HostFile {
         let expect = match (seen, request.prior) {
             _ if request.in_flight => Expect::Anything,
             (Some(prior), Some(_)) => prior.expected(),
-            (found, _) => wanted.expect_new(found.as_ref())?,
+            (found, _) => wanted.expect_new(request.config, found.as_ref())?,
         };
         let steps = wanted.validate().into_iter().chain(wanted.write(expect)).collect();
         Ok(Planned { replace, ..Planned::new(after, steps) })

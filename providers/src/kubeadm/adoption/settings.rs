@@ -86,7 +86,7 @@ impl Draft {
         &mut self,
         component: Component,
         manifest: &Json,
-        (generated, generated_fields): (&Container, &Fields),
+        generated: &Container,
         config_map: &Map<String, Json>,
     ) -> Result<(), String> {
         let spec = &manifest["spec"];
@@ -95,7 +95,7 @@ impl Draft {
         let lists = [
             ("extraArgs", extra_args(&container, generated, &pinned)?),
             ("extraVolumes", extra_volumes(spec, &container, generated)),
-            ("extraEnvs", extra_envs(component, spec, generated_fields)?),
+            ("extraEnvs", extra_envs(component, spec)?),
         ];
         for (name, list) in lists {
             if list != json!([]) && list != json!({}) {
@@ -272,16 +272,14 @@ fn extra_volumes(spec: &Json, found: &Container, generated: &Container) -> Json 
     volumes.into()
 }
 
+/// Quorate runs kubeadm without the proxy variables of the host, so those are declared too.
+///
 /// Fails for a secret, because `cluster_configuration` is neither sealed nor hidden in a plan.
-fn extra_envs(component: Component, spec: &Json, generated: &Fields) -> Result<Json, String> {
+fn extra_envs(component: Component, spec: &Json) -> Result<Json, String> {
     let mut variables = Vec::new();
     for variable in elements(&spec["containers"][0]["env"]) {
         let name = variable["name"].as_str().unwrap_or_default();
         let value = variable["value"].as_str().unwrap_or_default();
-        // kubeadm passes on the proxy settings of the host.
-        if generated.get(&format!("env.{name}")).is_some_and(|default| default == value) {
-            continue;
-        }
         if SECRET.as_ref().is_none_or(|secret| secret.is_match(&format!("{name}={value}"))) {
             return Err(format!(
                 "the variable {} of {} may be a secret, which must not be in a repository",
@@ -316,7 +314,7 @@ mod tests {
              env: [{name: NO_PROXY, value: a}]",
             "",
         );
-        let defaults = (&Container::first(&generated).unwrap(), &fields::of_pod(&generated));
+        let defaults = &Container::first(&generated).unwrap();
         let config_map = map("apiServer: {extraArgs: {mode: x, gone: y}}");
         let mut draft = Draft::default();
         let manifest = yaml(&pod(container, volumes));
@@ -351,7 +349,8 @@ mod tests {
     #[test]
     fn variable_that_may_be_a_secret_is_not_adopted() {
         let with = |variable: &str| api_server(&format!("env: [{variable}]"), "");
-        assert_eq!(with("{name: NO_PROXY, value: a}"), Ok(Json::Null));
+        let proxy = "{name: NO_PROXY, value: a}";
+        assert_eq!(with(proxy), Ok(yaml(&format!("extraEnvs: [{proxy}]"))));
         assert_eq!(with("{name: GOGC, value: a}"), Ok(yaml("extraEnvs: [{name: GOGC, value: a}]")));
         for variable in
             ["{name: AWS_SECRET, value: hush}", "{name: A, value: 'http://u:hush@proxy'}"]

@@ -1,4 +1,6 @@
-//! What the hosts must confirm before an upgrade or a new cluster.
+//! What the hosts must confirm before an upgrade, a new node or a new cluster.
 
+pub mod connections;
+pub mod machine;
 pub mod subnets;
 pub mod upgrade;

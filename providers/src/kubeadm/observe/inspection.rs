@@ -72,10 +72,9 @@ impl NodeInspection {
         &self.generated.kubelet
     }
 
-    /// Returns the container and the fields of a generated manifest.
-    pub fn generated_pod(&self, component: Component) -> Option<(&Container, &Fields)> {
-        let name = component.name();
-        self.generated.containers.get(name).zip(self.generated.pods.get(name))
+    /// Returns the container of a generated manifest.
+    pub fn generated_pod(&self, component: Component) -> Option<&Container> {
+        self.generated.containers.get(component.name())
     }
 
     /// Returns the names in the API server's certificate that the settings do not account for.

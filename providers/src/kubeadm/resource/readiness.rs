@@ -26,13 +26,22 @@ use crate::kubeadm::spec::version::release_of;
 use crate::kubelet::readiness::{NO_CGROUP_V1, outdated_runtime, runtime_problem, swap_problem};
 
 const IP_FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
-const API_SERVER_PORT: u16 = 6443;
+/// The port of every API server.
+pub const API_SERVER_PORT: u16 = 6443;
+const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What the settings of a cluster require of a host that is to become its node.
 #[derive(Serialize, Deserialize)]
 pub struct NewNode {
-    is_control_plane: bool,
+    /// False for a worker.
+    pub is_control_plane: bool,
+    /// Its declared address, which may be a DNS name for a worker.
+    pub address: Option<String>,
+    /// The registry and the path from which it pulls the images of Kubernetes.
+    pub image_repository: String,
+    /// True if an earlier run has set up this node there, or begun to.
+    pub has_own_files: bool,
     binaries: BinarySource,
     waived: Vec<WaivableCheck>,
 }
@@ -48,7 +57,9 @@ enum BinarySource {
 
 /// A check that the settings of a cluster can waive.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-enum WaivableCheck {
+pub(crate) enum WaivableCheck {
+    Cpus,
+    Memory,
     Runtime,
     Swap,
     CgroupsOfKubelet,
@@ -61,15 +72,21 @@ enum WaivableCheck {
 /// What a plan has yet to give a host. What the host reports now says nothing about the result.
 #[derive(Clone, Copy)]
 pub struct Provided {
-    kernel: bool,
-    runtime: bool,
+    pub(crate) kernel: bool,
+    pub(crate) runtime: bool,
+    pub(crate) cni_plugins: bool,
     binaries: bool,
 }
 
 impl Provided {
-    /// What the configuration that `quorate init` writes provides.
-    pub const EVERYTHING: Provided = Provided { kernel: true, runtime: true, binaries: true };
-    const NOTHING: Provided = Provided { kernel: false, runtime: false, binaries: false };
+    const NOTHING: Provided =
+        Provided { kernel: false, runtime: false, cni_plugins: false, binaries: false };
+
+    /// Returns what the configuration that `quorate init` writes provides to a host.
+    pub fn by_defaults(found: &NodeFacts) -> Provided {
+        let runtime = !found.has_runtime();
+        Provided { kernel: true, runtime, cni_plugins: true, binaries: true }
+    }
 
     /// Returns what the objects of a plan do on the `host` of a `node`.
     pub fn by_plan(objects: &[Proposed<'_>], node: &NewNode, host: &Host) -> Provided {
@@ -82,6 +99,9 @@ impl Provided {
                     provided.kernel |= &*object.addr.block.kind == "host_kernel";
                     provided.runtime |= starts_runtime(&step.op);
                     provided.binaries |= installs_kubernetes(&step.op);
+                    // The package of the kubelet depends on them.
+                    provided.cni_plugins |=
+                        matches!(&*object.addr.block.kind, "container_runtime" | "host_package");
                 }
             }
         }
@@ -101,7 +121,7 @@ fn installs_kubernetes(op: &Op) -> bool {
 
 /// What a new node reports.
 pub struct NodeFacts {
-    facts: Facts,
+    pub(crate) facts: Facts,
     /// True if the kernel is known not to forward IPv4 packets.
     lacks_forwarding: bool,
     lacks_kubectl: bool,
@@ -127,17 +147,36 @@ impl NodeFacts {
         let lacks_kubectl = matches!(kubectl, Reply::Value(_));
         Some(NodeFacts { facts: Facts::read(facts).ok()?, lacks_forwarding, lacks_kubectl })
     }
+
+    /// Returns true if the host has a container runtime, even one that does not run.
+    pub fn has_runtime(&self) -> bool {
+        self.facts.has_container_runtime == Some(true)
+    }
+
+    /// Returns the cgroup driver of that runtime, if it is known.
+    pub fn cgroup_driver(&self) -> Option<&str> {
+        self.facts.container_runtime.as_ref()?.cgroup_driver.as_deref()
+    }
 }
 
 impl NewNode {
-    /// Returns a control plane node with the default settings.
-    pub fn with_defaults() -> NewNode {
-        let binaries = BinarySource::Operator { cluster_version: None };
-        NewNode { is_control_plane: true, binaries, waived: Vec::new() }
+    /// Returns a node of this Kubernetes `version` with the default settings.
+    pub fn with_defaults(is_control_plane: bool, address: String, version: &str) -> NewNode {
+        NewNode {
+            is_control_plane,
+            address: Some(address),
+            image_repository: DEFAULT_REPOSITORY.to_owned(),
+            has_own_files: false,
+            binaries: BinarySource::Quorate(version.to_owned()),
+            waived: Vec::new(),
+        }
     }
 
     /// Returns the node `name` of a `kubeadm_cluster` that runs `cluster_version`.
-    pub(crate) fn of(
+    ///
+    /// # Errors
+    /// Fails if its settings are unknown or invalid.
+    pub fn of(
         cluster: &Value,
         name: &str,
         cluster_version: Option<String>,
@@ -151,12 +190,16 @@ impl NewNode {
             None => BinarySource::Operator { cluster_version: None },
         };
         let options = Options::read(cluster)?;
-        let kubelet = Declared::known(cluster)?.kubelet_fields();
+        let declared = Declared::known(cluster)?;
+        let kubelet = declared.kubelet_fields();
         let is_off = |field: &str| kubelet.get(field).is_some_and(|value| value == "false");
         let mut addresses = nodes.values().filter_map(|node| node.address.as_ref());
         let waivers = [
             // The runtime may be one that Quorate does not detect.
             (WaivableCheck::Runtime, Options::of(cluster).cri_socket().is_some()),
+            (WaivableCheck::Runtime, options.ignores("CRI")),
+            (WaivableCheck::Cpus, options.ignores("NumCPU")),
+            (WaivableCheck::Memory, options.ignores("Mem")),
             (WaivableCheck::Swap, is_off("failSwapOn")),
             (WaivableCheck::CgroupsOfKubelet, is_off("failCgroupV1")),
             // kubeadm does not read that setting (k8s.io/system-validators: `CgroupsValidator`).
@@ -171,7 +214,15 @@ impl NewNode {
             (WaivableCheck::EtcdVersion, options.ignores("ExternalEtcdVersion")),
         ];
         let waived = waivers.into_iter().filter(|(_, is_waived)| *is_waived);
-        Ok(NewNode { is_control_plane, binaries, waived: waived.map(|(check, _)| check).collect() })
+        let repository = declared.cluster_fields().remove("imageRepository");
+        Ok(NewNode {
+            is_control_plane,
+            address: nodes.get(name).and_then(|node| node.address.clone()),
+            image_repository: repository.unwrap_or_else(|| DEFAULT_REPOSITORY.to_owned()),
+            has_own_files: false,
+            binaries,
+            waived: waived.map(|(check, _)| check).collect(),
+        })
     }
 
     /// Returns the step that fails unless `host` is ready.
@@ -226,7 +277,16 @@ impl NewNode {
         self.version(found.facts.kubeadm_version.clone(), provided)
     }
 
-    fn needs(&self, check: WaivableCheck) -> bool {
+    /// Returns the version of the kubelet that the host will have, if that is known.
+    pub(crate) fn kubelet(
+        &self,
+        found: &NodeFacts,
+        provided: Provided,
+    ) -> Option<KubernetesVersion> {
+        self.version(found.facts.kubelet_version.known.clone().flatten(), provided)
+    }
+
+    pub(crate) fn needs(&self, check: WaivableCheck) -> bool {
         !self.waived.contains(&check)
     }
 
@@ -241,7 +301,7 @@ impl NewNode {
 
     fn problems(&self, found: &NodeFacts, provided: Provided) -> Vec<String> {
         let facts = &found.facts;
-        let kubelet = self.version(facts.kubelet_version.known.clone().flatten(), provided);
+        let kubelet = self.kubelet(found, provided);
         let mut problems = Vec::new();
         if !provided.binaries {
             problems.extend(self.missing_binaries(found));

@@ -72,6 +72,7 @@ impl Machines for RollingMachines {
         };
         for object in &plan.objects {
             match kind(object) {
+                "container_runtime" => planner.restart_runtime(object),
                 "systemd_service" => planner.restart_service(object),
                 "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
                 "etcd_service" | "kubeadm_node" | "kubeadm_external_etcd" => {

@@ -17,7 +17,7 @@ use super::package::FollowingRestart;
 use super::turns::KubernetesRollout;
 use super::{RolloutPlanner, TurnKind, is_on, kind, restarted_program};
 use crate::attrs;
-use crate::host::{node_programs, steps};
+use crate::host::{node_programs, runtime, steps};
 use crate::kube_formats::kubelet::MANIFESTS_DIR;
 use crate::kubeadm::commands::backup::Backups;
 use crate::kubeadm::commands::node::command;
@@ -34,7 +34,17 @@ const RUNTIME_SERVES: &str = "runtime serves";
 const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl<'a> RolloutPlanner<'a> {
-    /// Gives a turn to a `systemd_service` that restarts a container runtime or the kubelet.
+    /// Gives a turn to a `container_runtime` that restarts containerd.
+    pub(super) fn restart_runtime(&mut self, runtime: &ObjectChange<'_>) {
+        let Some(host) = runtime.after.and_then(Host::of_object) else { return };
+        // The machine gets its kubelet only later, so there is no node to wait for.
+        if super::removal::setups(self.plan).any(|(_, new)| new.address() == host.address()) {
+            return;
+        }
+        self.restart_service(runtime);
+    }
+
+    /// Gives a turn to an object that restarts a container runtime or the kubelet.
     pub(super) fn restart_service(&mut self, service: &ObjectChange<'_>) {
         let restart = service.apply.and_then(|(job, planned)| {
             Some((job, planned, planned.steps.iter().find_map(restarted_program)?))
@@ -65,14 +75,20 @@ impl<'a> RolloutPlanner<'a> {
             // A restore stops Kubernetes, and must not wait for it.
             if !self.plan.is_part_of_restore {
                 guards = turn.guards;
-                work.change = vec![until_runtime_serves(&host, self.cgroup_driver(&host))];
+                // Quorate's configuration keeps its driver, which a kubelet may take from it.
+                let keeps_driver = before.is_some_and(runtime::is_installed);
+                let driver = if keeps_driver { None } else { self.cgroup_driver(&host) };
+                work.change = vec![until_runtime_serves(&host, driver)];
                 work.prove = self.test_pod(rollout, node, attempt);
             }
         }
         let rank = TurnKind::Service(precedence);
 
         let files = self.files_of(service, &host);
-        let paths: BTreeSet<&str> = files.iter().flat_map(|file| paths_on(file, &host)).collect();
+        let mut paths: BTreeSet<&str> = planned.steps.iter().filter_map(written_path).collect();
+        let own_backups: Vec<Step> =
+            paths.iter().map(|path| Backups::OF_SERVICES.keep(&host, path)).collect();
+        paths.extend(files.iter().flat_map(|file| paths_on(file, &host)));
         // The files of a service that was down are no better than the new ones.
         let has_worked = !is_down || service.is_unfinished;
         if has_worked && !paths.is_empty() {
@@ -94,6 +110,7 @@ impl<'a> RolloutPlanner<'a> {
                 None => work.back_up = before,
             }
         }
+        work.back_up.extend(own_backups);
         for package in self.packages_of(service, &host) {
             self.replace_package(package, Some(FollowingRestart { program: &program, rank }));
             inputs.extend(package.apply.map(|(job, _)| job));
@@ -169,7 +186,8 @@ impl<'a> RolloutPlanner<'a> {
     /// Returns the `host_package` objects in a service's module that are on its host.
     fn packages_of(&self, service: &ObjectChange<'_>, host: &Host) -> Vec<&'a ObjectChange<'a>> {
         let is_package = |package: &&ObjectChange<'_>| {
-            kind(package) == "host_package"
+            kind(service) == "systemd_service"
+                && kind(package) == "host_package"
                 && package.addr.module == service.addr.module
                 && package.after.is_some_and(|after| is_on(after, host))
         };
@@ -258,6 +276,11 @@ impl<'a> RolloutPlanner<'a> {
 fn paths_on<'f>(file: &ObjectChange<'f>, host: &Host) -> BTreeSet<&'f str> {
     let versions = file.before.into_iter().chain(file.after).filter(|object| is_on(object, host));
     versions.filter_map(|object| attrs::text(object, "path")).collect()
+}
+
+fn written_path(step: &Step) -> Option<&str> {
+    let Op::WriteFile { path, .. } = &step.op else { return None };
+    Some(path)
 }
 
 fn changes_file(step: &Step) -> bool {

@@ -6,6 +6,7 @@ use quorate_simulator::RUNTIME_CONFIG;
 use quorate_transport::fake::HostFault;
 
 use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails, descriptions, with_runtime};
+use crate::fresh_hosts::CONTAINERD as BINARY;
 use crate::members::{ALL, hcl, running};
 
 #[tokio::test(start_paused = true)]
@@ -152,4 +153,30 @@ async fn kubelet_package_gets_a_new_minor_version_after_the_api_servers_and_a_dr
     let first = "cp0 is drained (0 pods) and upgrades kubelet from 1.33.4 to 1.34.1";
     assert_eq!(descriptions(&planned.disruptions)[0], first);
     cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_release_reaches_one_node_at_a_time_and_a_bad_one_only_the_first() {
+    let with_release = |inputs: &str| {
+        prepared_with(&format!(
+            "runc_version = \"1.6.1\"\ncni_plugins_version = \"1.10.0\"\n{inputs}"
+        ))
+    };
+    let old = with_release(r#"containerd_version = "2.3.8""#);
+    let cluster = Cluster::create(&old).await;
+    let binaries = || cluster.on_all(|world| world.text(BINARY).map(str::to_owned));
+    let before = binaries();
+    let bad = with_release("containerd_version = \"2.4.3\"\nruntime_mirror = \"broken\"");
+    assert_fails(cluster.apply(&bad).await, &["the unit failed", "was rolled back"]);
+    assert_eq!(cluster.on_all(|world| !world.done.is_empty()), [false, true, false, false, false]);
+    assert_eq!(binaries(), before);
+    cluster.assert_undisturbed();
+    assert_eq!(cluster.bench.plan(&old).await.steps, NONE);
+
+    let new = with_release(r#"containerd_version = "2.4.3""#);
+    let expected = [1, 2, 3, 4].map(|index| format!("{} restarts containerd", MACHINES[index]));
+    assert_eq!(descriptions(&cluster.bench.apply(&new).await.disruptions), expected);
+    assert!(binaries().iter().flatten().all(|binary| binary.contains("v2.4.3")));
+    cluster.assert_undisturbed();
+    assert_eq!(cluster.bench.plan(&new).await.changes, NONE);
 }

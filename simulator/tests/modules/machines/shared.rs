@@ -386,7 +386,7 @@ async fn virtual_ip_and_runtime_precede_kubeadm() {
     crate::nodes::set_fact(&host, "has_container_runtime", false.into());
     host.world().units.insert(KEEPALIVED.to_owned(), None);
     assert_fails(cluster.apply(&hcl).await, &[KEEPALIVED]);
-    assert!(host.world().packages.contains_key("containerd"));
+    assert!(host.world().text(crate::fresh_hosts::CONTAINERD).is_some());
     assert!(host.world().text(CA_KEY).is_none());
 
     host.unit(KEEPALIVED, "inactive", "enabled", &[]);

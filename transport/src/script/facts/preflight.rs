@@ -1,7 +1,7 @@
 //! Parses host facts that could interfere with a new etcd member or the kubelet that runs it.
 //!
-//! Quorate's own objects must not affect these facts, or an output that shows them would change
-//! after every apply. Ports on which kubelet and its pods listen are therefore omitted.
+//! These facts must not change from one apply to the next, or an output that shows them would too.
+//! Ports on which kubelet and its pods listen are therefore omitted.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -29,23 +29,12 @@ pub fn value<'a>(
     let listener_type = Type::object([("process", Type::String), ("unit", Type::String)]);
     Value::object([
         ("kubernetes_node", existing.contains(&"/etc/kubernetes/kubelet.conf").into()),
-        ("kubeadm_files", texts(left_by_kubeadm(&existing))),
+        ("kubernetes_files", texts(existing.clone())),
         ("manifests", texts(odd_manifests(&existing))),
         ("kubelet_drop_ins", texts(drop_ins(files))),
         ("listeners", Value::map(listener_type, listeners)),
         ("free_mib", free.map_or(Value::Null(Type::Number), Value::from)),
     ])
-}
-
-/// Returns leftover files that only kubeadm creates, or nothing if the host has etcd member data.
-fn left_by_kubeadm<'a>(existing: &[&'a str]) -> Vec<&'a str> {
-    // The advice for leftovers is `kubeadm reset`, which empties that directory.
-    if existing.iter().any(|path| path.starts_with("/var/lib/etcd/")) {
-        return Vec::new();
-    }
-    let made = |path: &&&str| path.ends_with(".key") || path.ends_with(".conf");
-    // Skip client keys, because Quorate creates those too.
-    existing.iter().filter(made).filter(|path| !path.ends_with("-client.key")).copied().collect()
 }
 
 /// Returns manifests with unusual extensions. kubelet loads them as pods regardless.
@@ -141,11 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn kubeadm_leftovers_exclude_files_in_use() {
-        let left = ["/etc/kubernetes/pki/sa.key", "/etc/kubernetes/pki/apiserver-etcd-client.key"];
-        assert_eq!(left_by_kubeadm(&left), left[..1]);
-        assert_eq!(left_by_kubeadm(&[left[0], "/var/lib/etcd/member"]), [""; 0]);
-        assert_eq!(left_by_kubeadm(&[left[0], "/var/lib/etcd/default/member"]), [""; 0]);
+    fn backup_of_a_manifest_is_odd() {
         let manifests =
             ["/etc/kubernetes/manifests/etcd.yaml", "/etc/kubernetes/manifests/etcd.yaml.bak"];
         assert_eq!(odd_manifests(&manifests), manifests[1..]);

@@ -48,6 +48,15 @@ impl Config {
         text(self.of_cri(&["pinned_images", "sandbox"])).or(text(self.of_cri(&["sandbox_image"])))
     }
 
+    /// Returns the directories of the CNI plugins. containerd 2.1 has added `bin_dirs`.
+    pub fn cni_bin_dirs(&self) -> Vec<String> {
+        if let Some(directory) = text(self.of_cri(&["cni", "bin_dir"])) {
+            return vec![directory.to_owned()];
+        }
+        let list = self.of_cri(&["cni", "bin_dirs"]).and_then(Toml::as_array);
+        list.into_iter().flatten().filter_map(Toml::as_str).map(str::to_owned).collect()
+    }
+
     /// Returns the first directory with the settings of registries.
     pub fn hosts_dir(&self) -> Option<&str> {
         text(self.of_cri(&["registry", "config_path"]))?.split(':').next()

@@ -82,6 +82,11 @@ impl Inspection {
         matches!(self.run(words), Some((1, _)))
     }
 
+    /// Returns true if a command is definitely installed.
+    pub fn has_command(&self, name: &str) -> bool {
+        self.confirms(&["command", "-v", name])
+    }
+
     /// Returns true if a path definitely does not exist.
     pub(super) fn lacks(&self, path: &str) -> bool {
         self.denies(&["test", "-e", path])

@@ -32,6 +32,8 @@ pub struct NodeObject {
     pub is_cordoned_by_quorate: bool,
     /// The version of its kubelet, such as `1.34.3`.
     pub version: Option<String>,
+    /// The version of its container runtime, if that is containerd. The node chooses the text.
+    pub containerd_version: Option<String>,
     /// When its kubelet last reported, by the clock of its host.
     pub(crate) heartbeat: Option<i64>,
     /// When it was created, by the clock of an API server.
@@ -59,7 +61,9 @@ impl NodeObject {
         };
         let pressure = PRESSURES.into_iter().find(|kind| condition(kind)["status"] == "True");
         let version = object["status"]["nodeInfo"]["kubeletVersion"].as_str();
+        let runtime = text(&object["status"]["nodeInfo"]["containerRuntimeVersion"]);
         NodeObject {
+            containerd_version: runtime.strip_prefix("containerd://").map(str::to_owned),
             name: text(&object["metadata"]["name"]),
             readiness,
             // Several errors are listed in brackets, and then the network is not the only one.

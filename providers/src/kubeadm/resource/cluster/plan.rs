@@ -19,11 +19,12 @@ use crate::attrs;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::Names;
 use crate::host::facts::Facts;
+use crate::host::leftovers::KubeadmFiles;
 use crate::host::{files, steps};
 use crate::kube_formats::fields::{self, Fields};
 use crate::kube_formats::kubeadm_config::Settings;
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
-use crate::kube_formats::version::KubernetesVersion;
+use crate::kube_formats::version::{KubernetesVersion, minor_of};
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
@@ -36,6 +37,7 @@ use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::paths::INIT_CONFIG;
 use crate::kubeadm::spec::version::{is_behind, release_of};
 use crate::kubeadm::turn::restart;
+use crate::release_catalog::RELEASES;
 
 /// The phases whose results are in etcd, where the operator may have changed them.
 const KEPT_IN_ETCD: [&str; 3] = ["addon", "bootstrap-token", "show-join-command"];
@@ -146,7 +148,11 @@ impl ClusterCase<'_> {
             "{name} is set up for a Kubernetes cluster with another CA and another etcd. Nothing \
              was changed on it, and no key was captured."
         );
-        let help = "Correct its address, or remove it from that cluster and reinstall it.";
+        let mut help =
+            "Correct its address, or remove it from that cluster and reinstall it.".to_owned();
+        if let Some(found) = facts(self.request.config, name).as_ref().and_then(KubeadmFiles::of) {
+            help += &format!("\nIf nobody needs that cluster, {}", found.removal());
+        }
         Some(Diagnostic::error("Node belongs to another cluster", detail).help(help))
     }
 
@@ -289,6 +295,8 @@ impl ClusterCase<'_> {
         let options = Options::read(self.request.proposed)?.despite(self.request.missing);
         if is_rebuild {
             planned.warnings.extend(missing_nodes::rebuild_warning(self.request, &self.wanted));
+        } else if let Some(minor) = version.as_deref().and_then(minor_of) {
+            planned.warnings.extend(RELEASES.new_cluster_out_of_support(minor, self.request.now));
         }
 
         let skip_phases =
@@ -315,7 +323,9 @@ impl ClusterCase<'_> {
         planned.steps.push(node::gate(host, "init", is_retry));
         planned.steps.extend(binaries::activate(host, self.wanted.kubernetes_version.as_deref()));
         let captured_version = self.captured.as_ref().map(|captured| captured.version.clone());
-        planned.steps.push(NewNode::of(self.request.proposed, name, captured_version)?.gate(host));
+        let mut new_node = NewNode::of(self.request.proposed, name, captured_version)?;
+        new_node.has_own_files = is_retry;
+        planned.steps.push(new_node.gate(host));
         planned.steps.push(acceptance::gate(host, name, &declared));
         // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
         let generates_keys = !is_rebuild && !self.nodes.values().any(ObservedNode::has_ca);

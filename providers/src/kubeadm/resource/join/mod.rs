@@ -32,6 +32,7 @@ use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::host::facts::Facts;
 use crate::host::files;
+use crate::host::leftovers::KubeadmFiles;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
@@ -194,7 +195,7 @@ impl Resource for KubeadmJoin {
         // The host may belong to another cluster, whose keys and kubeconfig a join would overwrite.
         // After an interrupted join, the files on it are from that join.
         if request.found.is_some() && !request.in_flight {
-            return Err(unknown_node(&node.host));
+            return Err(unknown_node(request.config, &node.host));
         }
         let keys = if is_control_plane { node.key_files(request.config)? } else { Vec::new() };
         node.join(request, &via, &keys, &mut planned)?;
@@ -437,9 +438,9 @@ impl JoinAttrs {
         let declared_version =
             ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
         steps.extend(binaries::activate(host, declared_version.as_deref()));
-        steps.push(self.until_ready_for_kubeadm(cluster_of(request.config))?);
-
         let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
+        steps.push(self.until_ready_for_kubeadm(request)?);
+
         let rejoin = if was_node && !is_control_plane { self.rejoin(request, via) } else { None };
         match &rejoin {
             Some(rejoin) => steps.extend(rejoin.before()),
@@ -500,9 +501,15 @@ impl JoinAttrs {
         })
     }
 
-    fn until_ready_for_kubeadm(&self, cluster: &Value) -> Result<Step, Refusal> {
+    fn until_ready_for_kubeadm(&self, request: &PlanRequest<'_>) -> Result<Step, Refusal> {
+        let cluster = cluster_of(request.config);
         let version = ControlPlaneAttrs::of(cluster).joining().and_then(|joining| joining.version);
-        Ok(NewNode::of(cluster, &self.node_name, version)?.gate(&self.host))
+        let mut node = NewNode::of(cluster, &self.node_name, version)?;
+        node.address = node.address.or(JoinAttrs::of(request.config).address());
+        let replaced_host = request.replaced.and_then(|replaced| JoinAttrs::of(replaced).host());
+        node.has_own_files = request.in_flight
+            || replaced_host.is_some_and(|previous| previous.is_same_machine(&self.host));
+        Ok(node.gate(&self.host))
     }
 
     fn cannot_join(&self, why: &str) -> Refusal {
@@ -512,9 +519,14 @@ impl JoinAttrs {
     }
 }
 
-fn unknown_node(host: &Host) -> Refusal {
+fn unknown_node(config: &Value, host: &Host) -> Refusal {
     let detail = format!("{host} is already a Kubernetes node, but it is not in this state.");
-    let help = "Import it using its node name as the ID, or choose another host.";
+    let mut help =
+        "If it belongs to this cluster, import it using its node name as the ID.".to_owned();
+    if let Some(found) = Facts::about(config).as_ref().and_then(KubeadmFiles::of) {
+        help +=
+            &format!("\nIf it belongs to an earlier one that nobody needs, {}", found.removal());
+    }
     Refusal::of("host", Diagnostic::error("Host is already a Kubernetes node", detail).help(help))
 }
 

@@ -57,7 +57,7 @@ impl Desired {
             assert_eq!(hcl.matches(from).count(), 1, "the example has changed: {from}");
             hcl = hcl.replace(from, &to);
         };
-        edit("\"1.34.3\"", format!("{:?}", self.version()));
+        edit("\"1.37.3\"", format!("{:?}", self.version()));
         edit("[\"key1\"]", format!("{:?}", self.encryption_keys));
         let with_workers = "merge(data.host.fake, data.host.worker)\n  workers = local.workers";
         edit("data.host.fake\n  nodes ", format!("{with_workers}\n  nodes "));
@@ -66,6 +66,11 @@ impl Desired {
         }
         if let Some(max_pods) = self.max_pods {
             edit("{ tlsCipherSuites", format!("{{ maxPods = {max_pods}, tlsCipherSuites"));
+        }
+        if self.runtime_package.is_some() {
+            for input in ["containerd_version", "runc_version", "cni_plugins_version"] {
+                edit(input, "#".to_owned());
+            }
         }
         edit("module.kubernetes.hosts", format!("module.kubernetes.hosts\n{}", self.preparation()));
         hcl + &self.worker_hosts()

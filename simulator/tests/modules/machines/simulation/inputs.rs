@@ -52,7 +52,7 @@ const CONTROL_PLANE: [Input; 16] = [
     ["skip_phases", r#"["addon/coredns"]"#, r#"["addon/kube-proxy"]"#],
 ];
 
-const HOST_PREPARATION: [Input; 6] = [
+const HOST_PREPARATION: [Input; 11] = [
     ["hosts", "module.kubernetes.hosts", "data.host.fake"],
     ["modules", r#"["overlay", "br_netfilter", "ip_vs"]"#, r#"["overlay"]"#],
     [
@@ -60,12 +60,13 @@ const HOST_PREPARATION: [Input; 6] = [
         r#"{ "net.ipv4.ip_forward" = "1" }"#,
         r#"{ "net.ipv4.ip_forward" = "1", "vm.swappiness" = "0" }"#,
     ],
-    ["packages", r#"["containerd.io", "kubelet"]"#, r#"["kubelet"]"#],
-    [
-        "package_versions",
-        r#"{ kubelet = "1.34.1" }"#,
-        r#"{ kubelet = "1.34.2", "containerd.io" = "2.2.0" }"#,
-    ],
+    ["containerd_version", r#""2.3.8""#, r#""2.4.3""#],
+    ["runc_version", r#""1.6.1""#, r#""1.6.2""#],
+    ["cni_plugins_version", r#""1.10.0""#, r#""1.11.0""#],
+    ["runtime_mirror", r#""https://a.example""#, r#""https://b.example""#],
+    ["proxy", r#"{ https_proxy = "http://a" }"#, r#"{ https_proxy = "http://ada:hush@b" }"#],
+    ["packages", r#"["jq", "kubelet"]"#, r#"["kubelet"]"#],
+    ["package_versions", r#"{ kubelet = "1.34.1" }"#, r#"{ kubelet = "1.34.2", jq = "1.8" }"#],
     [
         "runtime",
         r#"{ service = "containerd.service", file = "/etc/containerd/config.toml", content = "old" }"#,

@@ -1,0 +1,66 @@
+//! What a machine has that decides whether it can be a Kubernetes node.
+
+use std::collections::BTreeMap;
+
+/// The reply to [`super::Query::Inventory`]. A host that cannot tell reports no fault.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Inventory {
+    /// The number of CPUs.
+    pub cpus: Option<u32>,
+    /// The usable memory in MiB.
+    pub memory_mib: Option<u32>,
+    /// The `product_uuid` of the firmware. `None` in a container, which shares its machine's.
+    pub product_uuid: Option<String>,
+    /// The program that installs its packages.
+    pub package_manager: Option<PackageManager>,
+    /// The tools of the query that are not installed.
+    pub missing_tools: Vec<String>,
+    /// The kernel modules of the query that `modprobe` cannot find.
+    pub missing_modules: Vec<String>,
+    /// True if SELinux enforces its policy.
+    pub is_selinux_enforcing: bool,
+    /// True if a Kubernetes API server runs.
+    pub runs_api_server: bool,
+    /// The proxy of its logins.
+    pub proxy: ProxyVariables,
+    /// The names of the files in `/opt/cni/bin`.
+    pub cni_plugins: Vec<String>,
+    /// `None` unless containerd runs.
+    pub containerd: Option<RunningContainerd>,
+}
+
+/// A package manager that Quorate can use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PackageManager {
+    /// That of Debian and Ubuntu.
+    Apt,
+    /// That of the Red Hat family.
+    Dnf,
+}
+
+/// The proxy settings in an environment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProxyVariables {
+    /// The values of `http_proxy`, `https_proxy` and `no_proxy`, without any login.
+    pub values: BTreeMap<String, String>,
+    /// True if a URL had a login.
+    pub has_login: bool,
+}
+
+impl ProxyVariables {
+    /// Returns the URL of the proxy for a registry.
+    pub fn for_https(&self) -> Option<&str> {
+        self.values.get("https_proxy").map(String::as_str)
+    }
+}
+
+/// The effective settings of containerd.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunningContainerd {
+    /// The directories in which it looks for CNI plugins. Empty if that is unknown.
+    pub cni_bin_dirs: Vec<String>,
+    /// The proxy of its process.
+    pub proxy: ProxyVariables,
+    /// The names of the images of kube-proxy that it has. Every node needs one.
+    pub kube_proxy_images: Vec<String>,
+}

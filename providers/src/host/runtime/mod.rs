@@ -1,0 +1,234 @@
+//! `container_runtime`: the official containerd, runc and CNI plugins on a host.
+//!
+//! Quorate owns the runtime only on a host with its [`MARKER`], which it writes where it finds no
+//! runtime. Any other runtime is the user's, and gets only the CNI plugins that it lacks. Ordinary
+//! files and a service could not promise that: they would overwrite it, and a `for_each` cannot
+//! depend on the facts of a host that may be unreachable.
+//!
+//! `kubeadm/rollout/service.rs` gives each restart its turn, its checks and its rollback. Destroy
+//! keeps everything, because the machine may still run containers.
+
+mod layout;
+mod plan;
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use quorate_engine::provider::schema::Schema;
+use quorate_engine::provider::{
+    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    WaitStatus,
+};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Ask, Content, Op, Query, Reply, Requirement, Step};
+
+use self::layout::{CONFIG_PATH, SERVICE, UNIT_PATH, path_of};
+use super::unit::{self, SystemdService};
+use super::{file, files, steps};
+use crate::attrs::host::ManagedHost;
+use crate::attrs::typed::{Given, attributes, record};
+use crate::rules::no_path;
+use crate::{attrs, import_id};
+
+pub use self::layout::{CONTAINERD_BINARIES, MARKER, PLUGINS, PLUGINS_DIR};
+
+/// The name of the resource type.
+pub const KIND: &str = "container_runtime";
+/// The command and the package that the plugins `bridge` and `portmap` need.
+const IPTABLES: &str = "iptables";
+
+/// SHA-256 checksums.
+type Digests = BTreeMap<String, String>;
+
+record! {
+    /// What a host needs of the data source of a release.
+    struct Release {
+        version: String,
+        mirror: Option<String>,
+        directory: String,
+        checksums: Digests,
+    }
+}
+
+attributes! {
+    /// The container runtime of a host.
+    struct Runtime {
+        /// The host, a `data.host`.
+        required host: ManagedHost,
+        /// A `data.containerd_release`.
+        required containerd: Release,
+        /// A `data.runc_release`.
+        required runc: Release,
+        /// A `data.cni_plugins_release`.
+        required cni_plugins: Release,
+        /// The pause image. A host keeps the tag that it has. If null, containerd's configuration
+        /// is left to another resource.
+        optional sandbox_image: Option<String> [validated_by(no_image)] = None,
+        /// The path of a file with containerd's environment variables.
+        optional environment_file: Option<String> [validated_by(no_path)] = None,
+        /// Values that restart containerd when they change, such as the content of that file.
+        optional restart_on: Given<BTreeMap<String, String>> [may_be_sensitive()] = BTreeMap::new(),
+        /// False if the host has a runtime that Quorate has not marked as its own.
+        computed is_managed: Option<bool>,
+        /// True if Quorate's containerd is running.
+        computed running: Option<bool>,
+        /// True if it starts when the host boots.
+        computed enabled: Option<bool>,
+        /// The SHA-256 of its binaries, its unit and its configuration, by path.
+        computed files: Option<Digests> [bookkeeping()],
+        /// The SHA-256 of the plugins that the host has, by path. A CNI may have replaced them.
+        computed plugins: Option<Digests> [volatile()],
+        /// True if the host lacks iptables.
+        computed lacks_iptables: Option<bool> [volatile()],
+    }
+}
+
+/// Validates an image, which becomes a string of TOML.
+fn no_image(value: &Value) -> Option<String> {
+    let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || b"._:/@-".contains(&byte);
+    let text = value.as_str().filter(|text| text.is_empty() || !text.bytes().all(is_usual))?;
+    Some(format!("{text:?} is not the name of an image"))
+}
+
+/// The resource type `container_runtime`.
+#[derive(Debug)]
+pub struct ContainerRuntime;
+
+static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
+    let doc = "The official containerd, runc and CNI plugins on a host. A runtime that the host \
+               already has is left alone.";
+    Schema::new(KIND, 0, doc, Runtime::schema())
+});
+
+/// Returns the paths of the files that a refresh reads.
+fn observed_paths() -> impl Iterator<Item = String> {
+    let binaries = CONTAINERD_BINARIES.into_iter().chain(["runc"]).chain(PLUGINS);
+    [MARKER, UNIT_PATH, CONFIG_PATH].map(str::to_owned).into_iter().chain(binaries.map(path_of))
+}
+
+impl Resource for ContainerRuntime {
+    fn schema(&self) -> &Schema {
+        &SCHEMA
+    }
+
+    fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
+        let detail = "A plan finds an existing container runtime without an import.";
+        Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
+    }
+
+    fn look(&self, attrs: &Value) -> Vec<Ask> {
+        let host = Runtime::of(attrs).host().filter(|host| !host.is_dir());
+        let Some(host) = host else { return Vec::new() };
+        let iptables = Query::Unmet(Requirement::Tools(IPTABLES.to_owned()));
+        let mut asks = vec![unit::ask(&host, SERVICE), steps::ask(&host, iptables)];
+        // The user's configuration can have the passwords of registries.
+        asks.extend(observed_paths().map(|path| files::ask_secret(&host, &path)));
+        asks
+    }
+
+    fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let [service, iptables, of_files @ ..] = replies else {
+            return Seen::Present(attrs.clone());
+        };
+        let digest = |(path, reply): (String, &Reply)| match reply {
+            Reply::File(file) => Some((path, file.sha256.clone())),
+            _ => None,
+        };
+        let found = observed_paths().zip(of_files).filter_map(digest);
+        let (plugins, mut own): (Digests, Digests) =
+            found.partition(|(path, _)| path.starts_with(PLUGINS_DIR));
+        let is_managed = own.remove(MARKER).is_some();
+        if !is_managed {
+            own.clear();
+        }
+        if Runtime::of(attrs).sandbox_image().is_none() {
+            own.remove(CONFIG_PATH);
+        }
+        let service = match service {
+            Reply::Unit(service) if is_managed => Some(service),
+            _ => None,
+        };
+        let seen = [
+            Runtime::is_managed(is_managed),
+            Runtime::running(service.is_some_and(unit::is_running)),
+            Runtime::enabled(service.is_some_and(unit::is_enabled)),
+            Runtime::files(own),
+            Runtime::plugins(plugins),
+            Runtime::lacks_iptables(iptables.unmet_reason().is_some()),
+        ];
+        Seen::Present(attrs::with(attrs, seen))
+    }
+
+    fn expected(&self, stored: Value) -> Value {
+        let plugins = Runtime::of(&stored).cni_plugins().map(|release| release.digests());
+        attrs::with(&stored, [Runtime::plugins(plugins), Runtime::lacks_iptables(false)])
+    }
+
+    fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        plan::plan(request)
+    }
+
+    fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
+        Vec::new()
+    }
+
+    fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
+        let Planned { after, mut steps, .. } = request.planned;
+        let uploads = uploads(&after);
+        for step in &mut steps {
+            if let Op::WriteFile { path, content: content @ Content::Unknown, .. } = &mut step.op
+                && let Some(upload) = uploads.iter().find(|upload| upload.path == *path)
+            {
+                env.check_upload(&upload.source)?;
+                *content = file::read(&upload.source, &upload.sha256)?;
+            }
+        }
+        Ok(Realized { after, steps })
+    }
+
+    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        SystemdService.wait_status(after, step, replies)
+    }
+}
+
+impl Release {
+    /// Returns the checksums of its binaries, by their paths on a host.
+    fn digests(&self) -> Digests {
+        self.checksums.iter().map(|(name, sha256)| (path_of(name), sha256.clone())).collect()
+    }
+}
+
+/// A binary that a `container_runtime` can upload.
+#[derive(Debug)]
+pub struct Upload {
+    /// Its path on the host.
+    pub path: String,
+    /// Its path on this machine.
+    pub source: String,
+    /// Its SHA-256.
+    pub sha256: String,
+}
+
+/// Returns the binaries of the releases of a `container_runtime`.
+pub fn uploads(object: &Value) -> Vec<Upload> {
+    let runtime = Runtime::of(object);
+    let mut uploads = Vec::new();
+    for release in [runtime.containerd(), runtime.runc(), runtime.cni_plugins()].iter().flatten() {
+        for (name, sha256) in &release.checksums {
+            let source = format!("{}/{name}", release.directory);
+            uploads.push(Upload { path: path_of(name), source, sha256: sha256.clone() });
+        }
+    }
+    uploads
+}
+
+/// Returns the version of containerd in a `container_runtime`, unless that is the user's runtime.
+pub fn managed_version(object: &Value) -> Option<String> {
+    let runtime = Runtime::of(object);
+    if runtime.is_managed()? { Some(runtime.containerd()?.version) } else { None }
+}
+
+/// Returns true if a refreshed `container_runtime` has found Quorate's unit on its host.
+pub(crate) fn is_installed(object: &Value) -> bool {
+    Runtime::of(object).files().is_some_and(|files| files.contains_key(UNIT_PATH))
+}

@@ -1,0 +1,345 @@
+//! Looks at a machine before it becomes a node. `init` and `plan` share these rules.
+//!
+//! They add to those of the [gate](NewNode), which the apply repeats once the host is prepared.
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::host_checks::Proposed;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Host, Inventory, Look, PackageManager, Query, Reply};
+
+use crate::attrs;
+use crate::host::leftovers::KubeadmFiles;
+use crate::host::runtime::{self, PLUGINS_DIR};
+use crate::kube_formats::version::Since;
+use crate::kubeadm::resource::cluster::Captured;
+use crate::kubeadm::resource::node_config;
+use crate::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided, WaivableCheck};
+use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::keys::CA;
+
+/// What kubeadm requires of a control plane node, and of no worker. (kubeadm,
+/// cmd/kubeadm/app/constants: `ControlPlaneNumCPU` and `ControlPlaneMem`)
+const MIN_CPUS: u32 = 2;
+const MIN_MEMORY_MIB: u32 = 1700;
+/// The commands of `host_kernel`, each with its package for apt and for dnf.
+const KERNEL_TOOLS: [(&str, &str, &str); 3] = [
+    ("modprobe", "kmod", "kmod"),
+    ("sysctl", "procps", "procps-ng"),
+    ("swapoff", "mount", "util-linux"),
+];
+/// The modules that `host-preparation` loads by default.
+pub const DEFAULT_MODULES: [&str; 2] = ["overlay", "br_netfilter"];
+/// A host without these has none of the standard CNI plugins.
+const BASIC_PLUGINS: [&str; 2] = ["host-local", "loopback"];
+/// The release from which the kubelet asks the runtime for its cgroup driver (KEP-4033).
+const DRIVER_FROM_RUNTIME: Since = Since::minor(31);
+const SYSTEMD_DRIVER: &str = "systemd";
+
+/// What a machine reports.
+pub struct Machine {
+    /// Its host.
+    pub host: Host,
+    /// What the gate reads too.
+    pub facts: NodeFacts,
+    /// The rest.
+    pub inventory: Inventory,
+    /// The Kubernetes CA that it has, as PEM.
+    ca: Option<String>,
+}
+
+/// What the cluster and the plan mean for a machine.
+pub struct Expectations<'a> {
+    /// The node that it is, or that it becomes.
+    pub node: &'a NewNode,
+    /// What the plan gives it.
+    pub provided: Provided,
+    /// The cgroup driver in the configuration of the kubelets.
+    pub kubelet_driver: &'a str,
+    /// The CA of the cluster as PEM, unless kubeadm has yet to create it.
+    pub ca: Option<&'a str>,
+}
+
+impl Machine {
+    /// Reads a host that is to load these kernel `modules`. Returns `None` if it does not respond.
+    pub async fn read(look: &dyn Look, host: &Host, modules: Vec<String>) -> Option<Machine> {
+        let mut tools = Vec::from(KERNEL_TOOLS.map(|(tool, ..)| tool.to_owned()));
+        tools.retain(|tool| tool != "modprobe" || !modules.is_empty());
+        let mut queries =
+            vec![Query::Inventory { tools, modules }, Query::Certificates { path: CA.to_owned() }];
+        queries.extend(NodeFacts::queries());
+        let replies = look.ask(host, queries).await.ok()?;
+        let [inventory, ca, of_gate @ ..] = &replies[..] else { return None };
+        Some(Machine {
+            host: host.clone(),
+            facts: NodeFacts::of(of_gate)?,
+            inventory: match inventory {
+                Reply::Inventory(inventory) => Inventory::clone(inventory),
+                _ => Inventory::default(),
+            },
+            ca: match ca {
+                Reply::Value(pem) => pem.as_str().filter(|pem| !pem.is_empty()).map(str::to_owned),
+                _ => None,
+            },
+        })
+    }
+
+    /// Returns the errors and warnings about a machine that becomes a node.
+    pub fn judge_new(&self, expected: &Expectations<'_>) -> Vec<Diagnostic> {
+        let mut readiness = expected.node.readiness(&self.host, &self.facts, expected.provided);
+        readiness.problems.extend(self.lasting_problems(expected));
+        if self.has_users_runtime(expected) {
+            readiness.problems.extend(self.other_plugin_directory());
+            readiness.problems.extend(self.missing_plugins(expected));
+        }
+        let leftovers =
+            if expected.node.has_own_files { None } else { self.leftovers(expected.ca) };
+        if leftovers.is_none() {
+            readiness.problems.extend(self.orphaned_api_server(expected.node));
+        }
+        let mut found = Vec::from_iter(leftovers);
+        found.extend(readiness.judge(None).err().map(|refusal| refusal.diagnostic));
+        found.extend(self.selinux_warning());
+        found
+    }
+
+    /// Warns about a node that runs. A refusal would keep it from a renewal or a repair.
+    pub fn judge_running(&self, expected: &Expectations<'_>) -> Option<Diagnostic> {
+        let problems = self.lasting_problems(expected);
+        if problems.is_empty() {
+            return None;
+        }
+        let rows: String = problems.iter().map(|problem| format!("\n  - {problem}")).collect();
+        let detail = format!("{} could not be set up as a node again:{rows}", self.host);
+        Some(Diagnostic::warning("Host not ready", detail))
+    }
+
+    /// Returns the error for the files of a kubeadm installation that is not the one with this `ca`.
+    pub fn leftovers(&self, ca: Option<&str>) -> Option<Diagnostic> {
+        let files = KubeadmFiles::of(&self.facts.facts)?;
+        if files.is_interrupted() {
+            return None;
+        }
+        let is_other_installation = match (&self.ca, ca) {
+            (Some(own), Some(of_cluster)) => !share_certificate(own, of_cluster),
+            _ => files.shows_installation(),
+        };
+        is_other_installation.then(|| files.error(&self.host.name))
+    }
+
+    fn lasting_problems(&self, expected: &Expectations<'_>) -> Vec<String> {
+        let mut problems = Vec::new();
+        if expected.node.is_control_plane {
+            problems.extend(self.too_few_cpus(expected.node));
+            problems.extend(self.too_little_memory(expected.node));
+        }
+        if expected.provided.kernel {
+            problems.extend(self.missing_tools());
+            problems.extend(self.missing_modules());
+        }
+        if self.has_users_runtime(expected) {
+            problems.extend(self.other_cgroup_driver(expected));
+        }
+        problems
+    }
+
+    fn has_users_runtime(&self, expected: &Expectations<'_>) -> bool {
+        !expected.provided.runtime && expected.node.needs(WaivableCheck::Runtime)
+    }
+
+    fn too_few_cpus(&self, node: &NewNode) -> Option<String> {
+        let cpus = self.inventory.cpus.filter(|cpus| *cpus < MIN_CPUS)?;
+        node.needs(WaivableCheck::Cpus).then(|| {
+            format!(
+                "it has {cpus} CPU, and kubeadm requires {MIN_CPUS} on a control plane node: resize \
+                 the machine, or add \"NumCPU\" to `ignore_preflight_errors`"
+            )
+        })
+    }
+
+    fn too_little_memory(&self, node: &NewNode) -> Option<String> {
+        let memory = self.inventory.memory_mib.filter(|memory| *memory < MIN_MEMORY_MIB)?;
+        node.needs(WaivableCheck::Memory).then(|| {
+            format!(
+                "it has {memory} MiB of memory, and kubeadm requires {MIN_MEMORY_MIB} on a control \
+                 plane node: resize the machine, or add \"Mem\" to `ignore_preflight_errors`"
+            )
+        })
+    }
+
+    /// Returns the advice to install one of two lists of packages.
+    fn install(&self, for_apt: &str, for_dnf: &str) -> String {
+        match self.inventory.package_manager {
+            Some(PackageManager::Apt) => format!("run `apt-get install {for_apt}`"),
+            Some(PackageManager::Dnf) => format!("run `dnf install {for_dnf}`"),
+            None => format!("install {for_apt}"),
+        }
+    }
+
+    fn missing_tools(&self) -> Option<String> {
+        let is_missing = |tool: &str| self.inventory.missing_tools.iter().any(|name| name == tool);
+        let (tools, for_apt, for_dnf): (Vec<_>, Vec<_>, Vec<_>) =
+            KERNEL_TOOLS.into_iter().filter(|(tool, ..)| is_missing(tool)).collect();
+        if tools.is_empty() {
+            return None;
+        }
+        let advice = self.install(&for_apt.join(" "), &for_dnf.join(" "));
+        Some(format!("it lacks {}: {advice}", tools.join(" and ")))
+    }
+
+    fn missing_modules(&self) -> Option<String> {
+        if self.inventory.missing_modules.is_empty() {
+            return None;
+        }
+        let advice =
+            self.install("linux-modules-extra-$(uname -r)", "kernel-modules-extra-$(uname -r)");
+        Some(format!(
+            "its running kernel lacks the module {}: {advice}, or reboot if the kernel has been \
+             upgraded since the last boot",
+            self.inventory.missing_modules.join(" and ")
+        ))
+    }
+
+    /// With two drivers, pods start and are then killed again and again.
+    fn other_cgroup_driver(&self, expected: &Expectations<'_>) -> Option<String> {
+        let own = self.facts.cgroup_driver()?;
+        let wanted = expected.kubelet_driver;
+        if own == wanted || self.kubelet_may_ask_runtime(expected) {
+            return None;
+        }
+        let is_systemd = wanted == SYSTEMD_DRIVER;
+        Some(format!(
+            "its runtime has the cgroup driver {own:?}, but the kubelets have {wanted:?}: set \
+             `SystemdCgroup = {is_systemd}` in the runc options of /etc/containerd/config.toml, \
+             and restart containerd"
+        ))
+    }
+
+    /// CRI-O and containerd 2 tell the kubelet their driver.
+    fn kubelet_may_ask_runtime(&self, expected: &Expectations<'_>) -> bool {
+        let version = self.facts.facts.containerd_version.as_deref();
+        if version.is_some_and(|version| version.starts_with("1.")) {
+            return false;
+        }
+        let kubelet = expected.node.kubelet(&self.facts, expected.provided);
+        kubelet.is_none_or(|kubelet| kubelet.has(&DRIVER_FROM_RUNTIME))
+    }
+
+    /// Debian's package looks in /usr/lib/cni, and so misses the plugin that a CNI installs.
+    fn other_plugin_directory(&self) -> Option<String> {
+        let directories = &self.inventory.containerd.as_ref()?.cni_bin_dirs;
+        let is_usual = |directory: &String| directory.trim_end_matches('/') == PLUGINS_DIR;
+        if directories.iter().any(is_usual) {
+            return None;
+        }
+        let first: String = directories.first()?.chars().take(80).collect();
+        Some(format!(
+            "containerd looks for CNI plugins in {first:?}, but CNIs install theirs in \
+             {PLUGINS_DIR}: set `bin_dir = \"{PLUGINS_DIR}\"` in /etc/containerd/config.toml, and \
+             restart containerd"
+        ))
+    }
+
+    fn missing_plugins(&self, expected: &Expectations<'_>) -> Option<String> {
+        let has = |plugin: &&str| self.inventory.cni_plugins.iter().any(|name| name == plugin);
+        let is_fine = expected.provided.cni_plugins || BASIC_PLUGINS.iter().any(has);
+        if is_fine || self.inventory.containerd.is_none() {
+            return None;
+        }
+        Some(format!(
+            "{PLUGINS_DIR} lacks the standard CNI plugins: install them, or set the three versions \
+             in the module `host-preparation`"
+        ))
+    }
+
+    /// A container outlives the files of its installation, and keeps its port.
+    fn orphaned_api_server(&self, node: &NewNode) -> Option<String> {
+        let files = KubeadmFiles::of(&self.facts.facts)?;
+        let is_explained = node.has_own_files || files.shows_installation();
+        (self.inventory.runs_api_server && !is_explained).then(|| {
+            "the API server of an earlier installation still runs: reboot the machine".to_owned()
+        })
+    }
+
+    fn selinux_warning(&self) -> Option<Diagnostic> {
+        if !self.inventory.is_selinux_enforcing {
+            return None;
+        }
+        let detail = format!(
+            "SELinux is enforcing on {}. Quorate leaves it on, but is not tested with it.",
+            self.host
+        );
+        let help = "Install container-selinux. If a program is denied, `ausearch -m avc` shows it. \
+                    kubeadm's own guide sets SELinux to permissive.";
+        Some(Diagnostic::warning("SELinux is untested", detail).help(help))
+    }
+}
+
+fn share_certificate(first: &str, second: &str) -> bool {
+    let certificates = |pem: &str| pem::parse_many(pem).unwrap_or_default();
+    certificates(first).iter().any(|certificate| certificates(second).contains(certificate))
+}
+
+/// Warns about machines that were cloned with the identity of their firmware.
+pub fn duplicate_identity(machines: &[&Machine]) -> Option<Diagnostic> {
+    let (first, second) = machines.iter().enumerate().find_map(|(index, first)| {
+        let uuid = first.inventory.product_uuid.as_ref()?;
+        let mut later = machines[index + 1..].iter();
+        Some((first, later.find(|other| other.inventory.product_uuid.as_ref() == Some(uuid))?))
+    })?;
+    let detail = format!(
+        "{} and {} have the same /sys/class/dmi/id/product_uuid. Cloud providers and some CNIs tell \
+         nodes apart by it.",
+        first.host, second.host
+    );
+    let help = "If they are virtual machines, give each its own UUID in the hypervisor.";
+    Some(Diagnostic::warning("Machines have the same UUID", detail).help(help))
+}
+
+fn is_on(object: &Value, host: &Host) -> bool {
+    Host::of_object(object).is_some_and(|own| own.address() == host.address())
+}
+
+/// Returns the kernel modules that a plan loads on a host.
+pub fn modules_to_load(objects: &[Proposed<'_>], host: &Host) -> Vec<String> {
+    let loads = |object: &&Proposed<'_>| {
+        &*object.addr.block.kind == "host_kernel"
+            && !object.steps.is_empty()
+            && is_on(object.after, host)
+    };
+    objects.iter().filter(loads).flat_map(|kernel| attrs::texts(kernel.after, "modules")).collect()
+}
+
+/// Returns true if the runtime of a host is Quorate's after a plan.
+pub fn has_managed_runtime(objects: &[Proposed<'_>], host: &Host) -> bool {
+    let runtimes = objects.iter().filter(|object| &*object.addr.block.kind == runtime::KIND);
+    let mut on_host = runtimes.filter(|object| is_on(object.after, host));
+    on_host.any(|object| runtime::managed_version(object.after).is_some())
+}
+
+/// Returns the CA that the state has of a `kubeadm_cluster`, as PEM.
+pub fn captured_ca(cluster: &Proposed<'_>) -> Option<String> {
+    Captured::of(cluster.before?).ca_certificate_pem()
+}
+
+/// Returns the cgroup driver in the configuration of a cluster's kubelets. A new cluster takes it
+/// from the runtime that its `first` machine has.
+pub fn kubelet_driver(
+    cluster: &Proposed<'_>,
+    objects: &[Proposed<'_>],
+    first: Option<&Machine>,
+) -> String {
+    let declared = Declared::of(cluster.after).ok();
+    let declared = declared.and_then(|declared| declared.kubelet_fields().remove("cgroupDriver"));
+    let nodes = objects.iter().filter(|object| {
+        object.addr.module == cluster.addr.module && &*object.addr.block.kind == "kubeadm_node"
+    });
+    // A worker could report any driver.
+    let mut control_planes = nodes.filter(|node| !attrs::is_empty(node.after, "address"));
+    let running = || control_planes.find_map(|node| node_config::cgroup_driver(node.before?));
+    declared.or_else(running).unwrap_or_else(|| driver_of_new_cluster(first).to_owned())
+}
+
+/// Returns the driver that `kubeadm init` gives the kubelets on this machine.
+pub fn driver_of_new_cluster(first: Option<&Machine>) -> &str {
+    first.and_then(|first| first.facts.cgroup_driver()).unwrap_or(SYSTEMD_DRIVER)
+}

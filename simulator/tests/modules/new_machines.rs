@@ -1,0 +1,182 @@
+//! Tests what a plan finds out about a machine before it becomes a node.
+
+use quorate_engine::scope::PlanOptions;
+use quorate_engine::value::Value;
+use quorate_engine::world::{Inventory, PackageManager, Requirement, RunningContainerd};
+use quorate_simulator::API_SERVER;
+use quorate_transport::fake::{Fake, HostFault};
+
+use crate::control_plane::read;
+use crate::fresh_hosts::{FIRST, VERSION, config, converge, machines};
+use crate::nodes::{finding, set_fact, status};
+use crate::{Bench, text};
+
+const CA: &str = "/etc/kubernetes/pki/ca.crt";
+const TWO: [(&str, usize); 2] = [FIRST, ("cp1", 2)];
+const DAY: i64 = 86_400;
+
+async fn assert_refused(bench: &Bench, hcl: &str, parts: &[&str]) -> String {
+    let refused = bench.attempt(hcl, PlanOptions::default(), false).await.err().unwrap();
+    for part in parts {
+        assert!(refused.contains(part), "{part:?} is not in:\n{refused}");
+    }
+    refused
+}
+
+async fn warnings(bench: &Bench, hcl: &str) -> String {
+    text(&bench.plan(hcl).await.diagnostics)
+}
+
+fn report_files(host: &Fake, names: &[&str]) {
+    let path = |name: &&str| match name.starts_with('/') {
+        true => Value::from(*name),
+        false => format!("/etc/kubernetes/{name}").into(),
+    };
+    let files = Value::tuple(names.iter().map(path));
+    set_fact(host, "readiness", Value::object([("kubernetes_files", files)]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_first_plan_warns_about_a_release_that_is_out_of_support() {
+    let (mut bench, _, _) = machines().await;
+    let hcl = config(&[FIRST], r#"kubernetes_version = "1.31.4""#);
+    assert!(warnings(&bench, &hcl).await.contains(r#"Set `kubernetes_version = "1.37.3"`"#));
+    let hcl = config(&[FIRST], VERSION);
+    assert!(!warnings(&bench, &hcl).await.contains("out of support"));
+    converge(&bench, &hcl).await;
+    bench.advance_clock(301 * DAY);
+    assert!(!warnings(&bench, &hcl).await.contains("out of support"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_error_has_all_that_a_machine_lacks() {
+    let (bench, hosts, _) = machines().await;
+    hosts[1].world().inventory = Some(Inventory {
+        cpus: Some(1),
+        memory_mib: Some(900),
+        package_manager: Some(PackageManager::Dnf),
+        missing_tools: vec!["sysctl".to_owned()],
+        missing_modules: vec!["br_netfilter".to_owned()],
+        ..Inventory::default()
+    });
+    let parts = [
+        "infra1 is not ready to run Kubernetes:\n  - it has 1 CPU",
+        "900 MiB",
+        "`dnf install procps-ng`",
+        "`dnf install kernel-modules-extra-$(uname -r)`",
+    ];
+    assert_refused(&bench, &config(&[FIRST], VERSION), &parts).await;
+    assert_eq!(hosts[1].world().done, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn size_is_required_only_of_a_new_control_plane_node_unless_it_is_waived() {
+    let small = Inventory { cpus: Some(1), is_selinux_enforcing: true, ..Inventory::default() };
+    let (bench, hosts, _) = machines().await;
+    hosts[1].world().inventory = Some(small.clone());
+    let waived = config(&[FIRST], &format!("{VERSION}\nignore_preflight_errors = [\"NumCPU\"]"));
+    assert!(warnings(&bench, &waived).await.contains("SELinux is enforcing on infra1"));
+    converge(&bench, &waived).await;
+
+    hosts[1].world().files.remove(API_SERVER);
+    let repair = config(&[FIRST], VERSION);
+    assert!(text(&bench.apply(&repair).await.diagnostics).contains("it has 1 CPU"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_runtime_is_refused_with_all_its_changes() {
+    let (bench, hosts, _) = machines().await;
+    let cni_bin_dirs = vec!["/usr/lib/cni".to_owned()];
+    let containerd = Some(RunningContainerd { cni_bin_dirs, ..RunningContainerd::default() });
+    hosts[3].world().inventory = Some(Inventory { containerd, ..Inventory::default() });
+    let runtime = [("name", "containerd".into()), ("cgroup_driver", "cgroupfs".into())];
+    set_fact(&hosts[3], "container_runtime", Value::object(runtime));
+    let hcl = config(&[FIRST, ("cp1", 3)], VERSION);
+    // containerd 2 tells the kubelet its driver.
+    for (version, is_driver_a_fault) in [("1.6.20~ds1", true), ("2.2.1", false)] {
+        set_fact(&hosts[3], "containerd_version", version.into());
+        let refused = assert_refused(&bench, &hcl, &[r#"`bin_dir = "/opt/cni/bin"`"#]).await;
+        assert_eq!(refused.contains("`SystemdCgroup = true`"), is_driver_a_fault, "{refused}");
+        assert!(!refused.contains("lacks the standard CNI plugins"), "{refused}");
+    }
+    let (without_versions, _) = hcl.split_once("containerd_version").unwrap();
+    let without_versions = format!("{without_versions}}}").replace("infra1", "infra0");
+    assert_refused(&bench, &without_versions, &["lacks the standard CNI plugins"]).await;
+    let waived = format!("{VERSION}\nignore_preflight_errors = [\"CRI\"]");
+    bench.plan(&config(&[FIRST, ("cp1", 3)], &waived)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn firewall_is_named_with_the_machines_and_the_port() {
+    let (bench, hosts, _) = machines().await;
+    converge(&bench, &config(&[FIRST], VERSION)).await;
+    for (source, target, row) in [
+        (2, "10.0.1.1:6443", "from infra2 to port 6443 of infra1"),
+        (1, "10.0.1.2:6443", "from infra1 to port 6443 of infra2"),
+        (1, "10.0.1.2:10250", "from infra1 to port 10250 of infra2"),
+    ] {
+        let connection = Requirement::Reachable(target.parse().unwrap());
+        hosts[source].world().unmet.insert(connection, "the connection was rejected");
+        assert_refused(&bench, &config(&TWO, VERSION), &[row, "firewalld and ufw"]).await;
+        hosts[source].world().unmet.clear();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_is_off_is_not_taken_for_a_firewall() {
+    let (bench, hosts, simulation) = machines().await;
+    converge(&bench, &config(&TWO, VERSION)).await;
+    simulation.kill("infra2");
+    hosts[2].fault(0, HostFault::Unreachable);
+    let connection = Requirement::Reachable("10.0.1.2:6443".parse().unwrap());
+    hosts[4].world().unmet.insert(connection, "No route to host");
+    let planned = bench.plan(&config(&[FIRST, ("cp1", 2), ("cp2", 4)], VERSION)).await;
+    assert!(planned.steps.iter().any(|step| step.contains("kubeadm join")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn earlier_installation_is_named_and_never_taken_for_the_cluster() {
+    let (bench, hosts, _) = machines().await;
+    let stacked = ["admin.conf", "manifests/kube-apiserver.yaml", "manifests/etcd.yaml"];
+    let of_etcd = ["pki/etcd/ca.key", "/var/lib/etcd/member"];
+    report_files(&hosts[1], &[&stacked[..], &of_etcd].concat());
+    let parts = ["infra1 has an earlier kubeadm installation", "adopt", "all its data"];
+    let hcl = config(&[FIRST], VERSION);
+    assert_refused(&bench, &hcl, &parts).await;
+
+    hosts[1].put("/etc/kubernetes/pki/etcd/ca.crt", 0o644, b"another CA");
+    let refused = assert_refused(&bench, &hcl, &parts).await;
+    assert!(!refused.contains("import"), "{refused}");
+    assert_eq!(hosts[1].world().done, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn own_files_are_no_leftovers() {
+    // The keys that a user has placed, the files of a member, and those of an interrupted run.
+    for names in [
+        &["pki/ca.key", "pki/sa.key", "pki/front-proxy-ca.key"][..],
+        &["manifests/etcd.yaml", "pki/etcd/ca.key", "/var/lib/etcd/member"],
+        &["admin.conf", "quorate-init.yaml"],
+    ] {
+        let (bench, hosts, _) = machines().await;
+        report_files(&hosts[1], names);
+        bench.plan(&config(&[FIRST], VERSION)).await;
+    }
+
+    let (bench, hosts, _) = machines().await;
+    converge(&bench, &config(&[FIRST], VERSION)).await;
+    report_files(&hosts[2], &["admin.conf"]);
+    assert_refused(&bench, &config(&TWO, VERSION), &["infra2 has an earlier"]).await;
+    hosts[2].put(CA, 0o644, read(&hosts[1], CA).as_bytes());
+    bench.plan(&config(&TWO, VERSION)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_reports_a_containerd_that_is_out_of_support() {
+    let (bench, hosts, _) = machines().await;
+    converge(&bench, &config(&[FIRST], VERSION)).await;
+    assert_eq!(finding(&status(&bench).await, "runtime_end_of_life"), "");
+    set_fact(&hosts[1], "containerd_version", "1.6.20~ds1".into());
+    let found = finding(&status(&bench).await, "runtime_end_of_life");
+    assert!(found.contains("containerd 1.6, whose support ended on 2025-08-23: cp0"), "{found}");
+}
