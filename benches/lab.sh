@@ -68,7 +68,8 @@ three_machines() {
     tests/lab/machines up 3
     tests/lab/machines operator "$quorate" init "${machines[@]}" "${machines[@]/#/-node=}" \
       -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror="$(tests/lab/mirror)" \
-      -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror"
+      -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror" \
+      -runtime-mirror="$LAB_DIR/machines/mirror"
   }
   printf 'three fresh machines:           '
   timed tests/lab/machines operator time -f %M -a -o "$work/kilobytes" \

@@ -38,7 +38,8 @@ tests/lab/machines up 3 >/dev/null 2>&1
 machines=(cp0=root@10.77.0.11 cp1=root@10.77.0.12 cp2=root@10.77.0.13)
 once "$quorate" init "${machines[@]}" "${machines[@]/#/-node=}" \
   -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror="$(tests/lab/mirror)" \
-  -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror"
+  -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror" \
+  -runtime-mirror="$LAB_DIR/machines/mirror"
 once "$quorate" apply -auto-approve
 tests/lab/machines deploy h1 >/dev/null
 

@@ -17,7 +17,8 @@ before() {
   once tests/lab/machines up 4 $FROM
   once quorate init "${machines[@]}" "${machines[@]/#/-node=}" -worker h4=root@10.77.0.14 \
     -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror="$(tests/lab/mirror)" \
-    -kubernetes-version=$FROM -kubernetes-mirror="$LAB_DIR/machines/mirror"
+    -kubernetes-version=$FROM -kubernetes-mirror="$LAB_DIR/machines/mirror" \
+    -runtime-mirror="$LAB_DIR/machines/mirror"
   once quorate apply -auto-approve
   once tests/lab/machines deploy h1
   sed -i "s/$FROM/$LAB_KUBERNETES/" "$LAB_DIR/machines/work/main.hcl"

@@ -36,6 +36,7 @@ for argument; do
   fi
   previous=$argument
 done
+[ ! -x /usr/local/sbin/runc ] || exec /usr/local/sbin/runc "$@"
 exec /usr/sbin/runc "$@"
 X
   echo 's/"oomScoreAdj":-[0-9]*/"oomScoreAdj":0/' > "$1/usr/lib/lab/config.sed"

@@ -67,6 +67,7 @@ class KubernetesCluster(Cluster):
             f"-control-plane-endpoint={lab.OPERATOR_ADDRESS}:6443",
             f"-etcd-mirror={lab.artifact('mirror')}",
             f"-kubernetes-mirror={lab.DIRECTORY}/machines/mirror",
+            f"-runtime-mirror={lab.DIRECTORY}/machines/mirror",
             f"-kubernetes-version={OLD_RELEASE}",
         ]
         for name, host in self.configuration.members.items():

@@ -213,6 +213,7 @@ fn declare_binaries_and_preparation(cluster: &mut SharedCluster) {
     cluster.workspace.edit("\"1.33.4\"", &format!("{:?}", lab::kubernetes_before_upgrade()));
     let mirror = cluster.workspace.path().join("mirror");
     cluster.reader.configure("kubernetes", &format!("kubernetes_mirror = {mirror:?}"));
+    cluster.reader.configure("preparation", &format!("runtime_mirror = {mirror:?}"));
 }
 
 fn packages_no_longer_decide_the_version(cluster: &mut SharedCluster) {

@@ -33,5 +33,6 @@ mod running_apply;
 mod screens;
 mod shared_cluster;
 mod terminal;
+mod unusual_kubernetes;
 mod upgraded_kubernetes;
 mod virtual_ip_kubernetes;

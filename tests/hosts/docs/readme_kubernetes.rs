@@ -27,6 +27,35 @@ fn is_created(cluster: &mut SharedCluster) {
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
 }
 
+/// First tries a containerd that prints its version, but does not start.
+fn upgrade_the_runtime(cluster: &mut SharedCluster) {
+    let on_all = |script: &str| ["h1", "h2", "h3"].map(|host| lab::on(host, script));
+    let api_servers = on_all("pidof kube-apiserver");
+    let limits = lab::on("h1", "grep 'open files' /proc/$(pidof kube-apiserver)/limits");
+    assert!(!limits.contains(" 1024 "), "{limits}");
+    judge::keeps_serving(|| {
+        cluster.reader.run(
+            r#"name=containerd-static-2.9.9-linux-$(dpkg --print-architecture).tar.gz
+               to=../mirror/containerd/containerd/releases/download/v2.9.9
+               mkdir -p $to/bin
+               for binary in containerd containerd-shim-runc-v2 ctr; do
+                 printf '#!/bin/sh\ntest "$1" = --version\n' > $to/bin/$binary
+               done
+               (cd $to && tar -czf $name bin && sha256sum $name > $name.sha256sum)"#,
+        );
+        let [_, others @ ..] = on_all("systemctl show -p MainPID containerd");
+        cluster.reader.configure("preparation", r#"containerd_version = "2.9.9""#);
+        assert_contains(&cluster.reader.run_expecting("quorate apply", 3), "rolled back");
+        assert_eq!(on_all("systemctl show -p MainPID containerd")[1..], others);
+        assert_eq!(on_all("containerd --version | grep -c v2.3"), ["1\n"; 3]);
+
+        println!("{}", cluster.reader.follow("container-runtime.md#upgrade-the-runtime"));
+    });
+    assert_eq!(on_all("ctr version | grep -c v2.4"), ["2\n"; 3]);
+    assert_eq!(on_all("pidof kube-apiserver"), api_servers);
+    cluster.reader.assert_converged(&ORIGINAL);
+}
+
 /// Cuts the power of cp0, and waits until Kubernetes has noticed.
 fn cut_power() {
     let watch = judge::Watch::begin();
@@ -142,6 +171,7 @@ fn readme_example_is_created_on_fresh_machines_and_survives_their_loss() {
         &[
             ("creation", is_created),
             ("hardening", layout_kubernetes::is_hardened),
+            ("runtime", upgrade_the_runtime),
             ("taint", layout_kubernetes::taint_converges),
             ("kubeadm reset", layout_kubernetes::member_survives_kubeadm_reset),
             ("power cut", survives_a_power_cut),

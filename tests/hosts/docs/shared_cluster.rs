@@ -72,7 +72,8 @@ impl SharedCluster {
         SharedCluster::attach()
     }
 
-    fn attach() -> SharedCluster {
+    /// Returns the operator of the machines that the lab has, whatever is on them.
+    pub fn attach() -> SharedCluster {
         let reader = Reader::attach(Terminal::at(directory().join("home")), &ADDRESSES);
         install_kubectl(&reader);
         reader.run("cd ../work; export QUORATE_TIMEOUT_SCALE=3");
@@ -132,10 +133,9 @@ impl SharedCluster {
         let command = readme_init();
         let worker = if layout.has_worker { "-worker worker0=root@10.0.0.20" } else { "" };
         self.reader.run(&self.reader.substitute(&format!(
-            "{} {worker} -kubernetes-version={} -kubernetes-mirror={}",
+            "{} {worker} {}",
             command.trim(),
-            layout.version,
-            directory().join("mirror").display()
+            release_options(&layout.version)
         )));
         if lab::has_new_kubernetes() {
             self.reader.configure(
@@ -190,7 +190,15 @@ fn readme_init() -> &'static str {
     blocks.find_map(|block| block.strip_prefix("sh\n")).unwrap()
 }
 
-fn directory() -> PathBuf {
+/// Returns the options of `init` for this Kubernetes version from the mirror of the fresh machines.
+pub fn release_options(version: &str) -> String {
+    let mirror = directory().join("mirror");
+    let mirror = mirror.display();
+    format!("-kubernetes-version={version} -kubernetes-mirror={mirror} -runtime-mirror={mirror}")
+}
+
+/// Returns the directory of the fresh machines' operator.
+pub fn directory() -> PathBuf {
     Path::new(&lab::env("LAB_DIR")).join("machines")
 }
 
