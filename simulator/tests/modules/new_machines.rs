@@ -3,12 +3,11 @@
 use quorate_engine::scope::PlanOptions;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Inventory, PackageManager, Requirement, RunningContainerd};
-use quorate_simulator::API_SERVER;
 use quorate_transport::fake::{Fake, HostFault};
 
 use crate::control_plane::read;
-use crate::fresh_hosts::{FIRST, VERSION, config, converge, machines};
-use crate::nodes::{finding, set_fact, status};
+use crate::fresh_hosts::{CONTAINERD, FIRST, VERSION, config, converge, machines};
+use crate::nodes::{set_fact, status};
 use crate::{Bench, text};
 
 const CA: &str = "/etc/kubernetes/pki/ca.crt";
@@ -78,7 +77,7 @@ async fn size_is_required_only_of_a_new_control_plane_node_unless_it_is_waived()
     assert!(warnings(&bench, &waived).await.contains("SELinux is enforcing on infra1"));
     converge(&bench, &waived).await;
 
-    hosts[1].world().files.remove(API_SERVER);
+    hosts[1].world().files.remove(CONTAINERD);
     let repair = config(&[FIRST], VERSION);
     assert!(text(&bench.apply(&repair).await.diagnostics).contains("it has 1 CPU"));
 }
@@ -173,10 +172,16 @@ async fn own_files_are_no_leftovers() {
 
 #[tokio::test(start_paused = true)]
 async fn status_reports_a_containerd_that_is_out_of_support() {
-    let (bench, hosts, _) = machines().await;
+    let (bench, _, simulation) = machines().await;
     converge(&bench, &config(&[FIRST], VERSION)).await;
-    assert_eq!(finding(&status(&bench).await, "runtime_end_of_life"), "");
-    set_fact(&hosts[1], "containerd_version", "1.6.20~ds1".into());
-    let found = finding(&status(&bench).await, "runtime_end_of_life");
+    let recommendation = async || {
+        let mut all = status(&bench).await.recommendations.into_iter();
+        all.find(|found| found.name == "runtime_end_of_life")
+            .map(|found| found.diagnostic.detail.clone())
+    };
+    assert_eq!(recommendation().await, None);
+    let old = ("cp0", "/status/nodeInfo/containerRuntimeVersion", "containerd://1.6.20~ds1".into());
+    simulation.kubernetes(|kubernetes| kubernetes.forged.push(old));
+    let found = recommendation().await.unwrap();
     assert!(found.contains("containerd 1.6, whose support ended on 2025-08-23: cp0"), "{found}");
 }

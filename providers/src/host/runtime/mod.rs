@@ -100,10 +100,11 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     Schema::new(KIND, 0, doc, Runtime::schema())
 });
 
-/// Returns the paths of the files that a refresh reads.
-fn observed_paths() -> impl Iterator<Item = String> {
+/// Returns the paths of the files that a refresh reads, and that no other object may manage.
+fn observed_paths(object: &Value) -> impl Iterator<Item = String> {
+    let config = Runtime::of(object).sandbox_image().map(|_| CONFIG_PATH);
     let binaries = CONTAINERD_BINARIES.into_iter().chain(["runc"]).chain(PLUGINS);
-    [MARKER, UNIT_PATH, CONFIG_PATH].map(str::to_owned).into_iter().chain(binaries.map(path_of))
+    [MARKER, UNIT_PATH].into_iter().chain(config).map(str::to_owned).chain(binaries.map(path_of))
 }
 
 impl Resource for ContainerRuntime {
@@ -122,7 +123,7 @@ impl Resource for ContainerRuntime {
         let iptables = Query::Unmet(Requirement::Tools(IPTABLES.to_owned()));
         let mut asks = vec![unit::ask(&host, SERVICE), steps::ask(&host, iptables)];
         // The user's configuration can have the passwords of registries.
-        asks.extend(observed_paths().map(|path| files::ask_secret(&host, &path)));
+        asks.extend(observed_paths(attrs).map(|path| files::ask_secret(&host, &path)));
         asks
     }
 
@@ -134,16 +135,14 @@ impl Resource for ContainerRuntime {
             Reply::File(file) => Some((path, file.sha256.clone())),
             _ => None,
         };
-        let found = observed_paths().zip(of_files).filter_map(digest);
+        let found = observed_paths(attrs).zip(of_files).filter_map(digest);
         let (plugins, mut own): (Digests, Digests) =
             found.partition(|(path, _)| path.starts_with(PLUGINS_DIR));
         let is_managed = own.remove(MARKER).is_some();
         if !is_managed {
             own.clear();
         }
-        if Runtime::of(attrs).sandbox_image().is_none() {
-            own.remove(CONFIG_PATH);
-        }
+
         let service = match service {
             Reply::Unit(service) if is_managed => Some(service),
             _ => None,
