@@ -1,6 +1,8 @@
 locals {
   # Each is an etcd member and a Kubernetes node. Edit this map to add, replace or remove one.
   machines = { cp0 = "10.0.0.6", cp1 = "10.0.0.7", cp2 = "10.0.0.8" }
+
+  pod_subnet = "10.244.0.0/16" # permanent after the first apply
 }
 
 module "etcd" {
@@ -22,20 +24,20 @@ module "preparation" {
 }
 
 module "kubernetes" {
-  source                 = "builtin:control-plane"
-  etcd                   = module.etcd
-  host_user              = "root"
-  nodes                  = local.machines
-  node_registration      = { nodes = { taints = [] } } # the nodes take pods
-  control_plane_endpoint = "10.0.0.100:6443"
-  kubernetes_version     = "1.37.3"
-  encryption_keys        = ["key1"]
+  source             = "builtin:control-plane"
+  etcd               = module.etcd
+  host_user          = "root"
+  nodes              = local.machines
+  node_registration  = { nodes = { taints = [] } } # the nodes take pods
+  kubernetes_version = "1.37.3"
+  encryption_keys    = ["key1"]
+  manifests          = { cni = local.flannel } # in cni.hcl
 
   # The locals are in hardening.hcl.
   files                 = local.files
   kubelet_configuration = local.kubelet
   cluster_configuration = {
-    networking        = { podSubnet = "10.244.0.0/16" } # permanent after the first apply
+    networking        = { podSubnet = local.pod_subnet }
     apiServer         = local.api_server
     controllerManager = local.controller_manager
     scheduler         = local.scheduler

@@ -14,3 +14,8 @@ output "hosts" {
   value       = { for name, host in local.hosts : name => merge(host, { sandbox_image = local.sandbox_image }) }
   description = "A map from the name of each node and worker to its data.host, with the `sandbox_image` that `host-preparation` gives its runtime."
 }
+
+output "api_proxy_configuration" {
+  value       = local.endpoint == local.api_proxy_endpoint ? local.api_proxy_configuration : null
+  description = "The haproxy.cfg for a worker that you join yourself. Null with `control_plane_endpoint`."
+}

@@ -14,7 +14,11 @@ locals {
 
   # A plan shows these values instead of the resources' attributes. See ../etcd-common/README.md.
   review = {
-    "host_file.staged" = { source = coalesce(var.kubernetes_mirror, "https://dl.k8s.io/release") }
+    "host_file.api_proxy"        = { api_servers = local.api_servers }
+    "host_file.api_proxy_joined" = { api_servers = local.api_servers }
+    "host_file.api_proxy_reload" = {}
+    "host_file.api_proxy_unit"   = {}
+    "host_file.staged"           = { source = coalesce(var.kubernetes_mirror, "https://dl.k8s.io/release") }
   }
 }
 

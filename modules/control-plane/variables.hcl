@@ -27,7 +27,11 @@ variable "nodes" {
   description = "The control plane nodes, as a map from node name to the IP address of its API server. Their kubelets must not run etcd members, unless those are `stacked`."
 
   validation {
-    condition     = length(var.nodes) > 0 && alltrue([for address in var.nodes : can(cidrhost("${address}/32", 0))])
+    condition     = !anytrue([for address in var.nodes : strcontains(address, "@")])
+    error_message = "An address cannot have a user. Write only the address here, and set host_user = \"root\" in this module."
+  }
+  validation {
+    condition     = length(var.nodes) > 0 && alltrue([for address in var.nodes : strcontains(address, "@") || can(cidrhost("${address}/32", 0))])
     error_message = "A control plane needs at least one node, and each needs an IP address: { cp0 = \"10.0.0.11\" }."
   }
   validation {
@@ -38,8 +42,8 @@ variable "nodes" {
 
 variable "control_plane_endpoint" {
   type        = string
-  nullable    = false
-  description = "The address and port of the API servers' load balancer, or a DNS name. It must outlive the nodes, because every kubeconfig contains it."
+  default     = null
+  description = "The address and port of the API servers' load balancer, or a DNS name. It must outlive the nodes, because every kubeconfig contains it. By default, each node reaches the API servers through an HAProxy of its own, on 127.0.0.1:7445. The choice is permanent."
 }
 
 variable "workers" {
@@ -47,6 +51,10 @@ variable "workers" {
   default     = {}
   description = "The worker nodes, as a map from node name to address."
 
+  validation {
+    condition     = !anytrue([for address in var.workers : strcontains(address, "@")])
+    error_message = "An address cannot have a user. Write only the address here, and set host_user = \"root\" in this module."
+  }
   validation {
     condition     = length(setsubtract(keys(var.workers), keys(var.nodes))) == length(var.workers)
     error_message = "A node cannot be both a worker and a control plane node."
@@ -130,6 +138,13 @@ variable "files" {
   type        = map(string)
   default     = {}
   description = "Files that flags name, such as an audit policy, as a map from a path on the control plane nodes to its content. A component must mount each in its extraVolumes, and restarts when the file changes. A content is stored in plaintext, unless it is sensitive. If it is null, the file stays as the nodes have it, and is sealed in the state for new nodes."
+}
+
+variable "manifests" {
+  type        = map(string)
+  default     = {}
+  nullable    = false
+  description = "Kubernetes objects to apply, as a map from a name to YAML. Quorate never deletes one, and refuses Secrets. The manifest `cni` is the pod network: it comes first, and its first apply waits until pods can reach each other."
 }
 
 variable "encryption_keys" {

@@ -37,7 +37,15 @@ macro_rules! etcd_module {
 /// The files of every module, by the module's name.
 pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
     BTreeMap::from([
-        module!("control-plane", "main.hcl", "outputs.hcl", "release.hcl", "variables.hcl"),
+        module!(
+            "control-plane",
+            "api_proxy.hcl",
+            "main.hcl",
+            "manifests.hcl",
+            "outputs.hcl",
+            "release.hcl",
+            "variables.hcl"
+        ),
         module!("etcd-snapshots", "main.hcl", "s3.hcl", "variables.hcl"),
         etcd_module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),
         etcd_module!(

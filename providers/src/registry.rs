@@ -10,7 +10,8 @@ use crate::downloads::{Product, ReleaseData};
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards};
 use crate::kubeadm::{
-    KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, RollingMachines,
+    KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
+    RollingMachines,
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
@@ -43,6 +44,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
+        .resource(Arc::new(KubernetesManifest))
         .machines(Arc::new(RollingMachines))
         .verifier(verify, safeguards);
     registry

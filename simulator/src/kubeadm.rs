@@ -1,6 +1,6 @@
 //! Simulates kubeadm 1.34: its phases, its ConfigMaps, and the programs that it configures.
 //!
-//! kubeadm rejects the fields `certSAN` and `maxPod`. A component or a kubelet keeps exiting if its
+//! kubeadm rejects the fields `certSAN` and `verbosty`. A component or a kubelet keeps exiting if its
 //! configuration, or a file that it mounts, contains the word `broken`.
 
 #![allow(clippy::unwrap_used, reason = "a test fixture fails by panicking")]
@@ -214,7 +214,8 @@ pub(super) fn answer(world: &World, query: &Query) -> Option<Reply> {
 }
 
 fn dry_run(text: &str, world: &World) -> Reply {
-    for (kind, field) in [("ClusterConfiguration", "certSAN"), ("KubeletConfiguration", "maxPod")] {
+    for (kind, field) in [("ClusterConfiguration", "certSAN"), ("KubeletConfiguration", "verbosty")]
+    {
         if text.contains(&format!("{field}:")) {
             return Reply::failed(format!(
                 "{kind}: strict decoding error: unknown field {field:?}"

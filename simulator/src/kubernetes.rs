@@ -13,7 +13,9 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 
+use super::api_proxy::ApiProxies;
 use super::kubeadm::{self, KUBELET_CONFIG, crashes, manifest_path};
+use super::objects::Objects;
 use super::{Inner, Simulation, upgrade};
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
@@ -56,6 +58,8 @@ pub struct Kubernetes {
     /// What a compromised kubelet has written into its Node object: by node, values at JSON
     /// pointers.
     pub forged: Vec<(&'static str, &'static str, Json)>,
+    pub(super) objects: Objects,
+    pub(super) proxies: ApiProxies,
     /// The Node objects that have a host, by that host.
     nodes: BTreeMap<String, Node>,
 }
@@ -68,7 +72,7 @@ struct Node {
     is_control_plane: bool,
     has_kubelet: bool,
     kubelet_version: Option<String>,
-    containerd_version: Option<String>,
+
     api_server_version: Option<String>,
     /// The address that its API server advertises.
     address: Option<String>,
@@ -104,6 +108,7 @@ impl Simulation {
 impl Kubernetes {
     /// Updates the Node object of a host.
     pub(super) fn observe(&mut self, host: &str, world: &World) {
+        self.proxies.observe(host, world);
         let user = world.text(KUBELET_CONF).and_then(|text| text.split_once("system:node:"));
         let Some((_, name)) = user else {
             self.nodes.remove(host);
@@ -124,7 +129,7 @@ impl Kubernetes {
             name: name.trim().to_owned(),
             has_kubelet: has_kubelet(world),
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
-            containerd_version: containerd_version(world).map(str::to_owned),
+
             api_server_version: upgrade::api_server_version(world),
             address: flag_in(manifest(world, API_SERVER), "advertise-address").map(str::to_owned),
             has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
@@ -218,6 +223,13 @@ impl Inner {
                 };
                 Some(Reply::Connections(to.iter().map(connect).collect()))
             }
+            Query::Connections { to } if matches!(to[..], [(_, 53)]) => {
+                let connection = match self.kubernetes.objects.is_overlay_blocked {
+                    true => Connection::Failed("Connection timed out".to_owned()),
+                    false => Connection::Open,
+                };
+                Some(Reply::Connections(vec![connection]))
+            }
             Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {
                 if has_kubelet(world) { None } else { Some(Reply::Absent) }
             }
@@ -232,7 +244,9 @@ impl Inner {
                 }
                 let path = call["Get"]["path"].as_str()?;
                 let is_served = match call["Get"]["route"]["Kubeconfig"].as_str() {
-                    Some(KUBELET_CONF | "/etc/kubernetes/admin.conf") => self.endpoint_answers(),
+                    Some(KUBELET_CONF | "/etc/kubernetes/admin.conf") => {
+                        self.endpoint_answers(host)
+                    }
                     _ => self.is_served(host),
                 };
                 Some(if is_served { self.read_api(path) } else { Reply::Absent })
@@ -241,9 +255,15 @@ impl Inner {
         }
     }
 
-    fn endpoint_answers(&self) -> bool {
-        !self.kubernetes.is_endpoint_down
-            && self.api_servers.keys().any(|host| self.is_served(host))
+    fn endpoint_answers(&self, from: &str) -> bool {
+        let mut serving = self.api_servers.keys().filter(|host| self.is_served(host));
+        let Some(listed) = self.kubernetes.proxies.addresses(from) else {
+            return !self.kubernetes.is_endpoint_down && serving.next().is_some();
+        };
+        serving.any(|host| {
+            let address = self.kubernetes.nodes.get(host).and_then(|node| node.address.as_ref());
+            address.is_some_and(|address| listed.contains(address))
+        })
     }
 
     fn probe(&self, host: &str, world: &World, url: &str) -> Reply {
@@ -278,6 +298,11 @@ impl Inner {
             [name, "nodes", ..] => {
                 self.node_objects().into_iter().find(|node| node["metadata"]["name"] == name)
             }
+            ["pods", ..] if !parameters.contains("fieldSelector") => {
+                Some(json!({ "items": self.kubernetes.objects.pods() }))
+            }
+            ["kube-dns", "endpoints", ..] => Some(self.kubernetes.objects.dns_endpoints()),
+            [_, "api", ""] | [_, _, "apis", ""] => Some(Objects::kinds()),
             ["pods", ..] => Some(self.workload.page_of_pods(parameters)),
             ["poddisruptionbudgets", ..] => Some(self.workload.page_of_budgets()),
             ["kube-proxy", "daemonsets", ..] => {
@@ -287,6 +312,9 @@ impl Inner {
             // Only a pod that passes its probes is read.
             [pod, "pods", ..] => {
                 PORTS.iter().find(|(name, _)| pod.starts_with(name)).map(ready_pod)
+            }
+            [name, kind, ..] => {
+                self.kubernetes.objects.applied.get(&format!("{kind}/{name}")).cloned()
             }
             _ => None,
         };
@@ -312,7 +340,9 @@ impl Inner {
         let reporting = if faults.lacks_cni { ("False", NO_NETWORK) } else { ("True", "") };
         let mut objects = Vec::new();
         for (host, node) in faults.registered() {
-            let ready = if !node.has_kubelet || self.dead.contains(host) {
+            let is_cut_off =
+                faults.proxies.addresses(host).is_some() && !self.endpoint_answers(host);
+            let ready = if !node.has_kubelet || self.dead.contains(host) || is_cut_off {
                 SILENT
             } else if faults.without_runtime.contains(host) {
                 ("False", "container runtime is down")
@@ -322,10 +352,6 @@ impl Inner {
             let mut object = node_object(&node.name, ready, node.has_disk_pressure);
             if let Some(version) = &node.kubelet_version {
                 object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
-            }
-            if let Some(version) = &node.containerd_version {
-                object["status"]["nodeInfo"]["containerRuntimeVersion"] =
-                    format!("containerd://{version}").into();
             }
             if node.is_control_plane && node.registration == Registration::Kubeadm {
                 object["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
@@ -380,10 +406,6 @@ fn lease_time() -> i64 {
     static ORIGIN: LazyLock<Instant> = LazyLock::new(Instant::now);
     let shifted = Instant::now() + Duration::from_secs(1_000_000_000);
     i64::try_from((shifted - *ORIGIN).as_secs()).unwrap_or_default()
-}
-
-fn containerd_version(world: &World) -> Option<&str> {
-    world.facts.as_ref()?.attr("containerd_version")?.as_str()
 }
 
 fn node_object(name: &str, (status, message): (&str, &str), has_disk_pressure: bool) -> Json {

@@ -6,6 +6,7 @@
 //! cluster. Every loss of quorum is recorded.
 
 mod access;
+mod api_proxy;
 mod api_servers;
 mod auth;
 mod data;
@@ -17,6 +18,7 @@ mod host;
 mod kubeadm;
 mod kubernetes;
 mod node_watch;
+mod objects;
 mod pods;
 mod reboot;
 mod revocation;
@@ -39,6 +41,7 @@ use quorate_providers::etcd_api::{
 use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
+use quorate_providers::kubeadm::api::objects::ApplyObject;
 use quorate_providers::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
@@ -752,6 +755,12 @@ impl ServiceSimulator for Simulation {
         if let Some(call) = request.get("api_server") {
             if let Ok(change) = NodeEdit::deserialize(&call["ChangeNode"]) {
                 return self.inner().change_node(&change);
+            }
+            if let Ok(request) = ApplyObject::deserialize(&call["ApplyObject"]) {
+                return self.inner().kubernetes.objects.apply(&request);
+            }
+            if call.get("SpreadDns").is_some() {
+                self.inner().spread_dns();
             }
             if let Ok(edit) = ManifestEdit::deserialize(&call["EditManifest"]) {
                 return kubeadm::edit_manifest(world, &edit);

@@ -45,13 +45,14 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
     let object = &control_plane(context, to.target.as_ref())?;
     let path = &to.path;
     let mut validity = String::new();
+    let mut contexts = Vec::new();
     let written = if let KubernetesCommand::Kubeconfig(_) = command {
         const OPERATION: &str = "kubernetes kubeconfig";
         // Otherwise the history would show a success for a command that fails.
         if path.symlink_metadata().is_ok() {
             return Err(not_written(path, &std::io::ErrorKind::AlreadyExists.into()).into());
         }
-        let recovery::AdminKubeconfig { text, not_after, .. } =
+        let recovery::AdminKubeconfig { text, not_after, node_contexts, .. } =
             with_hosts(None, async |hosts, _| {
                 let kubeconfig = recovery::kubeconfig(hosts, object, now()).await?;
                 audit::log_on_host(hosts, &kubeconfig.host, &context.environment.who(), OPERATION)
@@ -60,6 +61,7 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
             })?;
         audit::record_read_or_warn(context, OPERATION);
         validity = format!(", which expires in {}", age(not_after - now()));
+        contexts = node_contexts;
         let parent = std::fs::create_dir_all(path.parent().unwrap_or(Path::new(".")));
         parent.and_then(|()| atomic_file::create_new(path, text.as_bytes()))
     } else {
@@ -82,6 +84,12 @@ pub fn run(context: &mut Context, command: &KubernetesCommand) -> Result<Exit, S
     context.ui.line(format_args!(
         "Wrote {path}{validity}. Anyone who can read it controls the cluster."
     ))?;
+    if let [current, other, ..] = &contexts[..] {
+        context.ui.line(format_args!(
+            "It uses {current}, and kubectl does not fail over. If {current} is down, run: kubectl \
+             config use-context {other}"
+        ))?;
+    }
     Ok(Exit::Success)
 }
 

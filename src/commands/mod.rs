@@ -78,7 +78,7 @@ pub struct Args {
 pub enum Command {
     /// Prepare a working directory and create an age identity for encrypting secrets.
     #[command(
-        after_help = "Example:\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init a=10.0.0.6 -node a=10.0.0.6 -control-plane-endpoint=lb:6443\n  quorate init -migrate-state"
+        after_help = "Example:\n  quorate init -node root@10.0.0.6 -node root@10.0.0.7 -node root@10.0.0.8\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init -migrate-state"
     )]
     Init(init::migrate::InitArgs),
     /// Generate a configuration for an existing cluster.

@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 25] = examples![
+const EXAMPLES: [(&str, &str); 26] = examples![
     "container_runtime",
     "data.cni_plugins_release",
     "data.containerd_release",
@@ -49,6 +49,7 @@ const EXAMPLES: [(&str, &str); 25] = examples![
     "kubeadm_join",
     "kubeadm_node",
     "kubelet_dropin",
+    "kubernetes_manifest",
     "pki_ca",
     "pki_certificate",
     "pki_crl",

@@ -13,7 +13,7 @@ use quorate_engine::value::Value;
 use quorate_providers::kube_formats::fields;
 
 use super::attributes::is_hidden;
-use super::node_changes::is_kubeadm;
+use super::node_changes::has_notes_in_summary;
 use super::object_diff::mark;
 use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
@@ -25,7 +25,8 @@ use super::{action, grouped};
 use crate::wording::text::{listed, some_of};
 
 /// Attributes that only connect the resources of a module, or that the summary describes.
-const WIRING: [&str; 5] = ["ca", "ca_certificate_pem", "cluster", "endpoints", "restart_on"];
+const WIRING: [&str; 6] =
+    ["ca", "ca_certificate_pem", "cluster", "endpoints", "reload_on", "restart_on"];
 
 /// The same for new objects. A later change of these attributes is shown.
 const WIRING_OF_NEW: [&str; 12] = [
@@ -146,8 +147,7 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
     // A renew-only plan takes the subject and the names from the state, so show both.
     let shown = if plan.options.goal == Goal::RenewOnly { 2 } else { before.is_none().into() };
     let mut notes = action::change_reasons(&object.addr, &object.change);
-    if is_kubeadm(object) {
-        // The summary lists them as changes.
+    if has_notes_in_summary(object) {
         notes.retain(|note| !planned.notes.contains(note));
     }
     let notes =
@@ -165,7 +165,9 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
         }
         let is_wiring = WIRING.contains(&&**name)
             || before.is_none() && WIRING_OF_NEW.contains(&&**name)
-            || &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
+            // The summary names its objects.
+|| before.is_none() && &**name == "manifest"
+|| &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
         if !is_wiring && !is_hidden(object, plan.options.goal, name, [old, new]) {
             parts.extend(flat_diff(1, name, old, new));
         }

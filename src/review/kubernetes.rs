@@ -33,7 +33,8 @@ pub fn describe(condition: &ControlPlaneCondition) -> String {
         parts.push(format!("{unknown} unknown"));
     }
     if let Some(nodes) = condition.nodes {
-        let cause = if nodes.lacks_cni { " (no CNI is installed)" } else { "" };
+        let cause =
+            if nodes.lacks_cni { " (no CNI is installed: see docs/pod-network.md)" } else { "" };
         parts.push(format!("{} of {} ready{cause}", nodes.ready, count(nodes.total, "node")));
     }
     if let Some(expiry) = condition.next_expiry {

@@ -6,7 +6,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
 use quorate_providers::kubeadm::CLUSTER;
-use quorate_providers::kubeadm::resource::cluster;
+use quorate_providers::kubeadm::resource::{cluster, manifest};
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
@@ -18,6 +18,11 @@ use crate::wording::text::{count, some_of};
 /// Returns true for an object that configures or runs kubeadm.
 pub fn is_kubeadm(object: &PlannedObject) -> bool {
     object.addr.block.kind.starts_with("kubeadm_") && !object.addr.is_on_lost_host()
+}
+
+/// Returns true if the summary lists the notes of an object as changes.
+pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
+    is_kubeadm(object) || &*object.addr.block.kind == manifest::KIND
 }
 
 /// Describes what a restore does to Kubernetes. It changes no setting.
@@ -117,7 +122,7 @@ fn settings<'c>(
 fn notes(objects: &[&PlannedObject]) -> Vec<Described> {
     let mut shown = BTreeSet::new();
     let mut lines = Vec::new();
-    for object in objects.iter().filter(|object| is_kubeadm(object)) {
+    for object in objects.iter().filter(|object| has_notes_in_summary(object)) {
         let is_new = is_managed_cluster(object) && object.change.action() == Action::Create;
         let kind = if is_new { ChangeKind::Create } else { ChangeKind::Reconfigure };
         for note in object.change.planned().into_iter().flat_map(|planned| &planned.notes) {

@@ -1,6 +1,5 @@
 //! What the commands that change hosts share: the session, progress and their last lines.
 
-mod cni;
 pub mod condition;
 pub mod maintenance;
 pub mod new_keys;

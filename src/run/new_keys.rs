@@ -7,14 +7,12 @@ use std::ops::RangeInclusive;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
-use quorate_engine::state::{LockedState, Origin, State};
-use quorate_providers::kubeadm::resource::cluster;
-use quorate_providers::kubeadm::{self, recovery};
+use quorate_engine::state::{LockedState, State};
+use quorate_providers::kubeadm;
 use quorate_providers::pki::RenewalWindow;
 use serde_json::Value as Json;
 use time::Duration;
 
-use super::cni;
 use super::session::Session;
 use crate::process::context::{Context, Stop};
 
@@ -88,33 +86,23 @@ pub fn print_next_steps(
         page.advise(renewal_advice(&locked.state().certificates))?;
     }
     let mut control_planes = keys.control_planes.keys();
-    if let Some(addr) = control_planes.find(|addr| !before.control_planes.contains_key(addr)) {
+    if control_planes.any(|addr| !before.control_planes.contains_key(addr)) {
         page.line(page.advice(help!(
             "To use kubectl, run: {}",
             Quorate::KubernetesKubeconfig.with("~/.kube/config")
         )))?;
-        let stored = locked.state().objects.get(addr);
-        let cluster = stored.and_then(|stored| stored.value(addr, &quorate_operations::registry()));
-        let is_new = !has_imported_nodes(locked.state());
-        if let Some(cluster) = cluster.filter(|cluster| is_new && cluster::is_managed(cluster)) {
-            for line in cni::advice(recovery::pod_subnet(&cluster).as_deref()) {
-                page.line(line)?;
-            }
-        }
     }
     Ok(())
-}
-
-/// An adopted cluster has its CNI.
-fn has_imported_nodes(state: &State) -> bool {
-    let mut nodes = state.objects.iter().filter(|(addr, _)| &*addr.block.kind == "kubeadm_join");
-    nodes.any(|(_, node)| node.origin == Origin::Imported)
 }
 
 /// Says how often to apply. Three months fit only into the renewal window of about a year.
 fn renewal_advice<'a>(certificates: impl IntoIterator<Item = &'a IssuedCertificate>) -> Help {
     let apply = Quorate::Apply.scope(Scope::AsWritten);
-    let renewed = certificates.into_iter().filter(|certificate| !certificate.is_client);
+    // A node uses the certificate of its join only once.
+    let is_of_join = |certificate: &IssuedCertificate| {
+        certificate.name.parse().is_ok_and(|addr: InstanceAddr| &*addr.block.kind == "kubeadm_join")
+    };
+    let renewed = certificates.into_iter().filter(|it| !it.is_client && !is_of_join(it));
     let is_short = |validity: RangeInclusive<i64>| {
         let lifetime = Duration::seconds(validity.end() - validity.start());
         !RenewalWindow::of_lifetime(lifetime).is_due(THREE_MONTHS)
@@ -132,11 +120,13 @@ mod tests {
 
     #[test]
     fn advised_interval_fits_the_shortest_certificate() {
-        for (not_after, interval) in [
-            ("2028-01-01T00:00:00Z", "every three months"),
-            ("2027-01-31T00:00:00Z", "four times per lifetime"),
+        for (name, not_after, interval) in [
+            ("pki_certificate.a", "2028-01-01T00:00:00Z", "every three months"),
+            ("pki_certificate.a", "2027-01-31T00:00:00Z", "four times per lifetime"),
+            ("kubeadm_join.a", "2027-01-02T00:00:00Z", "every three months"),
         ] {
             let certificate = IssuedCertificate {
+                name: name.into(),
                 not_before: "2027-01-01T00:00:00Z".into(),
                 not_after: not_after.into(),
                 ..IssuedCertificate::default()

@@ -136,11 +136,17 @@ impl Connection {
 
     /// Sends a method and a body, and returns the complete response as a [`Reply::Http`].
     pub async fn request(&mut self, (method, body): (Method, String)) -> Result<Reply, HttpError> {
+        // The only patch that Quorate sends is Kubernetes' server-side apply. JSON is valid YAML.
+        let content_type = if method == Method::PATCH {
+            "application/apply-patch+yaml"
+        } else {
+            "application/json"
+        };
         let request = hyper::Request::builder()
             .method(method)
             .uri(&self.endpoint.path)
             .header("host", self.endpoint.authority())
-            .header("content-type", "application/json")
+            .header("content-type", content_type)
             .body(Full::new(Bytes::from(body)))
             .map_err(|error| HttpError::other(error.to_string()))?;
         let response = self.sender.send_request(request).await;

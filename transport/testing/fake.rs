@@ -155,6 +155,8 @@ pub struct World {
     pub dropped_queries: usize,
     /// The number of times that each unit was started.
     pub starts: BTreeMap<String, u32>,
+    /// The number of times that each unit was reloaded.
+    pub reloads: BTreeMap<String, u32>,
     /// Versions of the installed packages by name.
     pub packages: BTreeMap<String, String>,
     /// The packages that are held.
@@ -803,7 +805,16 @@ impl Machine for Fake {
             return Some(Err(self.unreachable()));
         }
         // The real client answers it, because it only combines other queries.
-        let combining = ["Encryption", "Health", "InEffect", "NodeConfig", "Nodes", "Startup"];
+        let combining = [
+            "Encryption",
+            "Health",
+            "InEffect",
+            "Network",
+            "NodeConfig",
+            "Nodes",
+            "Objects",
+            "Startup",
+        ];
         if let Query::Api { request } = query
             && combining.iter().any(|call| request["api_server"].get(call).is_some())
         {

@@ -61,6 +61,9 @@ impl World {
         };
         match words {
             ["setpriv", _, _, _, words @ ..] => self.run(words),
+            ["systemctl", "restart", job] => {
+                *self.starts.entry((*job).to_owned()).or_default() += 1
+            }
             ["modprobe", "-a", "--", modules @ ..] => {
                 let lines: String =
                     modules.iter().map(|name| format!("{name} 1 0 - Live\n")).collect();
@@ -232,7 +235,7 @@ impl World {
             }
             return Err(StepError::Failed(format!("Unit {name} not found.")));
         };
-        if matches!(verb, UnitVerb::Start | UnitVerb::Restart) {
+        if verb == UnitVerb::Restart || (verb == UnitVerb::Start && unit.active != "active") {
             *self.starts.entry(name.to_owned()).or_default() += 1;
         }
         match verb {
@@ -241,6 +244,10 @@ impl World {
             UnitVerb::Disable => unit.enabled = "disabled".to_owned(),
             UnitVerb::Start | UnitVerb::Restart => unit.active = "active".to_owned(),
             UnitVerb::Stop => unit.active = "inactive".to_owned(),
+            UnitVerb::Reload if unit.active != "active" => {
+                return Err(StepError::Failed(format!("{name} is not active, cannot reload.")));
+            }
+            UnitVerb::Reload => *self.reloads.entry(name.to_owned()).or_default() += 1,
         }
         let runs_containerd = name == CONTAINERD && unit.active == "active";
         if runs_containerd && self.files.contains_key("/usr/local/bin/containerd") {

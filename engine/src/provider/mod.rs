@@ -152,6 +152,10 @@ pub struct Planned {
     /// [read](Membership::reads) it. Each of those restarts then has a turn in the rollout.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restarts_members: bool,
+    /// True if no removal waits for the change, although the object depends on what is removed. Its
+    /// failure then holds up no repair.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub delays_no_removal: bool,
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
     /// Set if the change disrupts a replica that is not a cluster member, such as an API server.
@@ -192,6 +196,7 @@ impl Planned {
             notes: Vec::new(),
             member_changes: Vec::new(),
             restarts_members: false,
+            delays_no_removal: false,
             rollback: None,
             rollout_rank: None,
             unseals: None,

@@ -830,6 +830,8 @@ pub enum UnitVerb {
     Stop,
     /// `restart`
     Restart,
+    /// `reload`
+    Reload,
 }
 
 impl UnitVerb {
@@ -841,6 +843,7 @@ impl UnitVerb {
             UnitVerb::Start => "start",
             UnitVerb::Stop => "stop",
             UnitVerb::Restart => "restart",
+            UnitVerb::Reload => "reload",
         }
     }
 }

@@ -500,6 +500,13 @@ pub const CHECKS: &[Check] = &[
         run: node_checks::node_left_cordoned,
     },
     Check {
+        name: "api_proxy_outdated",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A node was off when the API servers changed, and its proxy lacks one of them.",
+        run: node_checks::api_proxy_outdated,
+    },
+    Check {
         name: "worker_implausible",
         severity: Warning,
         in_plan: false,

@@ -1,5 +1,7 @@
 //! Checks the hosts that a plan makes Kubernetes nodes, and the etcd that their API servers use.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
@@ -11,10 +13,12 @@ use quorate_providers::etcd::topology::clients::is_member;
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::host::files;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
+use quorate_providers::kube_formats::manifest::registry_of;
 use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::kubeadm::checks::connections::{self, Peer, Puller};
 use quorate_providers::kubeadm::checks::machine::{self, DEFAULT_MODULES, Expectations, Machine};
 use quorate_providers::kubeadm::resource::join::is_worker;
+use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::resource::readiness::{NewNode, Provided};
 use quorate_providers::{attrs, kubeadm};
 
@@ -29,7 +33,12 @@ pub struct FirstNodes {
 }
 
 /// Checks nodes with the inputs that `quorate init` writes. The first one creates the cluster.
-pub async fn of_defaults(look: &dyn Look, nodes: &[(Host, NewNode)]) -> FirstNodes {
+/// `other_registries` has those of the pod network.
+pub async fn of_defaults(
+    look: &dyn Look,
+    nodes: &[(Host, NewNode)],
+    other_registries: &BTreeSet<String>,
+) -> FirstNodes {
     let readings = nodes.iter().map(async |(host, node)| {
         Some((Machine::read(look, host, DEFAULT_MODULES.map(str::to_owned).into()).await?, node))
     });
@@ -49,7 +58,12 @@ pub async fn of_defaults(look: &dyn Look, nodes: &[(Host, NewNode)]) -> FirstNod
         peers.push(peer(&machine.host, node, true));
         // `init` declares the proxy that it finds.
         let proxy = machine.inventory.proxy.for_https().map(str::to_owned);
-        pullers.push(Puller { machine, repository: &node.image_repository, proxy });
+        pullers.push(Puller {
+            machine,
+            repository: &node.image_repository,
+            other_registries,
+            proxy,
+        });
     }
     problems.extend(check_network(look, &peers, &pullers).await);
     FirstNodes { machines: read.into_iter().map(|(machine, _)| machine).collect(), problems }
@@ -171,6 +185,7 @@ impl<'p> ClusterNodes<'p> {
         let first = read.first().filter(|_| cluster.steps.iter().any(kubeadm::sets_up_node));
         let kubelet_driver = &machine::kubelet_driver(cluster, objects, first.map(|(it, _)| it));
         let ca = machine::captured_ca(cluster);
+        let other_registries = &self.registries_of_manifests();
         let mut found = Vec::new();
         let mut peers = Vec::new();
         let mut pullers = Vec::new();
@@ -191,7 +206,12 @@ impl<'p> ClusterNodes<'p> {
             }
             peers.push(peer(host, node, true));
             let proxy = connections::planned_proxy(objects, machine);
-            pullers.push(Puller { machine, repository: &node.image_repository, proxy });
+            pullers.push(Puller {
+                machine,
+                repository: &node.image_repository,
+                other_registries,
+                proxy,
+            });
         }
         let control_planes = self.running.iter().filter(|running| running.node.is_control_plane);
         peers.extend(control_planes.map(|running| peer(&running.host, &running.node, false)));
@@ -200,6 +220,16 @@ impl<'p> ClusterNodes<'p> {
         let of_network = check_network(look, &peers, &pullers).await;
         found.extend(of_network.into_iter().map(|problem| problem.about(subject.addr.to_string())));
         found
+    }
+
+    fn registries_of_manifests(&self) -> BTreeSet<String> {
+        let manifests = self.objects.iter().filter(|object| {
+            object.addr.module == self.cluster.addr.module
+                && &*object.addr.block.kind == manifest::KIND
+        });
+        let objects: Vec<_> = manifests.flat_map(|it| manifest::objects_of(it.after)).collect();
+        let images = objects.iter().flat_map(|object| object.images());
+        images.map(|image| registry_of(image).to_owned()).collect()
     }
 
     /// Looks only at the machines that the plan changes, so that an empty plan stays fast.

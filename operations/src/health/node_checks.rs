@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use quorate_engine::advice::{Argument, Help, Quorate, Scope, help};
 use quorate_engine::diag::ErrorKind;
 use quorate_providers::kubeadm::observe::health::{NodePart, PartReadiness, PartVerdict};
+use quorate_providers::kubeadm::spec::api_proxy;
 use quorate_providers::kubeadm::status::{Kubernetes, RemovedNode, ReportedNode};
 
 use super::problem::Problem;
@@ -42,9 +43,33 @@ pub(super) fn endpoint_unreachable(view: &View<'_>) -> Vec<Problem> {
         let url = first.health()?.endpoint.as_ref()?;
         let faults = faults_of(cluster, NodePart::Endpoint);
         let detail = describe(&faults, |names| format!("{url} does not answer from {names}"))?;
+        if url.ends_with(api_proxy::ENDPOINT) {
+            return Some(Problem::new(
+                "Control plane endpoint does not answer",
+                detail,
+                api_proxy::HELP,
+            ));
+        }
         let help = "Check the load balancer or virtual IP, its DNS name, and the firewalls on the \
                     way. It must pass TCP through to the API servers that are ready.";
         Some(Problem::new("Control plane endpoint does not answer", detail, help))
+    })
+}
+
+pub(super) fn api_proxy_outdated(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut by_list: BTreeMap<&[String], Vec<&str>> = BTreeMap::new();
+        for proxy in &cluster.outdated_proxies {
+            by_list.entry(&proxy.listed).or_default().push(&proxy.node);
+        }
+        let line = |(listed, names): (&&[String], &Vec<&str>)| {
+            format!("The proxy of {} knows only {}.", first_of(names), listed.join(", "))
+        };
+        let lines: Vec<String> = by_list.iter().take(MAX_LISTED).map(line).collect();
+        let apply = Quorate::Apply.scope(Scope::AsWritten);
+        let help = help!("Once the machine responds, run: {}", apply);
+        (!lines.is_empty())
+            .then(|| Problem::new("Node has an old list of API servers", lines.join("\n"), help))
     })
 }
 
@@ -236,8 +261,7 @@ pub(super) fn cni_missing(view: &View<'_>) -> Vec<Problem> {
     each_cluster(view, |cluster| {
         let detail = "The nodes are not ready, because no pod network is installed. Quorate can \
                       still change the cluster.";
-        let help =
-            "Install a CNI: https://kubernetes.io/docs/concepts/cluster-administration/addons/";
+        let help = "Declare one in `manifests`, or install one yourself: see docs/pod-network.md.";
         cluster.lacks_cni().then(|| Problem::new("Kubernetes has no CNI", detail.to_owned(), help))
     })
 }

@@ -1,4 +1,5 @@
-//! `systemd_service`: starts, stops and enables a unit, and restarts it when its inputs change.
+//! `systemd_service`: starts, stops and enables a unit, and restarts or reloads it when its inputs
+//! change.
 //!
 //! ```hcl
 //! resource "systemd_service" "crio" {
@@ -24,7 +25,7 @@ use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitReply, UnitVe
 
 use super::{files, place, steps};
 use crate::attrs::host::ManagedHost;
-use crate::attrs::typed::{Given, attributes};
+use crate::attrs::typed::{Given, Names, attributes};
 use crate::rules::no_unit;
 use crate::{attrs, import_id};
 
@@ -52,6 +53,9 @@ attributes! {
         /// Values that restart the unit when they change, such as the digest of its configuration
         /// file.
         optional restart_on: Given<BTreeMap<String, String>> [may_be_sensitive()] = BTreeMap::new(),
+        /// Values that reload the unit when they change. With any, only `restart_on` restarts it: a
+        /// change of its own files reloads it too.
+        optional reload_on: Given<Option<BTreeMap<String, String>>> = None,
         /// If true, destroy stops and disables the unit even if it was running before Quorate
         /// managed it. Set it if the unit's file is deleted together with this object.
         optional stop_on_destroy: Option<bool> = None,
@@ -76,6 +80,15 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
 impl Resource for SystemdService {
     fn schema(&self) -> &Schema {
         &SCHEMA
+    }
+
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        let reload_on = Names::<Unit>::reload_on;
+        if Unit::of(config).oneshot() == Some(true) && !attrs::is_empty(config, reload_on) {
+            let detail = "A job cannot be reloaded. Use `restart_on`.".to_owned();
+            return vec![attrs::invalid(reload_on, detail)];
+        }
+        Vec::new()
     }
 
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
@@ -131,9 +144,9 @@ impl Resource for SystemdService {
             return Ok(Planned::new(after, Vec::new()));
         }
         let prior = if request.prior.is_some() { seen.as_ref() } else { None };
-        let restarts = request.in_flight || wanted.needs_restart(prior);
+        let refresh = wanted.refresh(prior, request.in_flight);
         let replace = place::moved(request.prior, &after);
-        Ok(Planned { replace, ..Planned::new(after, wanted.steps(seen.as_ref(), restarts)) })
+        Ok(Planned { replace, ..Planned::new(after, wanted.steps(seen.as_ref(), refresh)) })
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
@@ -164,26 +177,44 @@ impl Resource for SystemdService {
     }
 }
 
+/// How a running unit gets its changed inputs.
+#[derive(Clone, Copy, PartialEq)]
+enum Refresh {
+    Restart,
+    Reload,
+}
+
 impl Unit {
     fn is_job(&self) -> bool {
         self.oneshot == Some(true)
     }
 
-    /// True if the unit's files or `restart_on` have changed.
-    fn needs_restart(&self, prior: Option<&Unit>) -> bool {
-        let files = &self.restart_on.known;
-        match prior {
-            Some(prior) => prior.loaded != Some(true) || prior.restart_on.known != *files,
-            None => self.is_job() || files.as_ref().is_none_or(|files| !files.is_empty()),
+    /// Returns `None` if the unit has its inputs already.
+    fn refresh(&self, prior: Option<&Unit>, is_interrupted: bool) -> Option<Refresh> {
+        let restart_on = &self.restart_on.known;
+        let has_restart_inputs = restart_on.as_ref().is_none_or(|inputs| !inputs.is_empty());
+        let needs_restart = match prior {
+            Some(prior) => prior.restart_on.known != *restart_on,
+            None => self.is_job() || has_restart_inputs,
+        };
+        if needs_restart || (is_interrupted && has_restart_inputs) {
+            return Some(Refresh::Restart);
         }
+        let is_stale = is_interrupted || prior.is_some_and(|prior| prior.loaded != Some(true));
+        if self.reload_on.known == Some(None) {
+            return is_stale.then_some(Refresh::Restart);
+        }
+        let has_changed = prior.is_none_or(|prior| prior.reload_on.known != self.reload_on.known);
+        (is_stale || has_changed).then_some(Refresh::Reload)
     }
 
     /// Returns the steps that bring the unit into the desired state.
-    fn steps(&self, seen: Option<&Unit>, restarts: bool) -> Vec<Step> {
+    fn steps(&self, seen: Option<&Unit>, refresh: Option<Refresh>) -> Vec<Step> {
+        let restarts = refresh == Some(Refresh::Restart);
         let was = |is: fn(&Unit) -> bool| seen.is_some_and(is);
         let mut verbs = Vec::new();
         // A static unit counts as enabled, but its new files may have an `[Install]` section.
-        let may_become_installable = self.enabled && restarts;
+        let may_become_installable = self.enabled && refresh.is_some();
         if was(|unit| unit.enabled) != self.enabled || may_become_installable {
             verbs.push(if self.enabled { UnitVerb::Enable } else { UnitVerb::Disable });
         }
@@ -191,6 +222,10 @@ impl Unit {
             (true, false) => verbs.push(UnitVerb::Stop),
             (_, true) if self.is_job() => {}
             (_, true) if restarts => verbs.push(UnitVerb::Restart),
+            // Only an active unit can be reloaded, and systemd may have started one since the plan.
+            (_, true) if refresh.is_some() && seen.is_some() => {
+                verbs.extend([UnitVerb::Start, UnitVerb::Reload]);
+            }
             (false, true) => verbs.push(UnitVerb::Start),
             _ => {}
         }
@@ -295,6 +330,28 @@ mod tests {
         let off = but(&config(), [("running", false.into()), ("enabled", false.into())]);
         let stop = ["disable", "stop"].map(|verb| format!("systemctl {verb} crio.service"));
         assert_eq!(steps(&off, Some(&made))[1..], stop);
+    }
+
+    #[test]
+    fn unit_with_reload_on_is_never_restarted_for_its_files() {
+        let with = |value: &str| {
+            let reload_on = Value::object([("file", value.into())]);
+            but(&config(), [("restart_on", Value::NULL), ("reload_on", reload_on)])
+        };
+        let verbs = |config: &Value, prior| {
+            let steps = plan(&SystemdService, config, prior).unwrap().steps.into_iter();
+            Vec::from_iter(steps.filter_map(|step| match step.op {
+                Op::Unit { verb, .. } => Some(verb.as_str()),
+                _ => None,
+            }))
+        };
+        assert_eq!(verbs(&with("1"), None), ["enable", "start"]);
+        let made = plan(&SystemdService, &with("1"), None).unwrap().after;
+        assert_eq!(verbs(&with("1"), Some(&made)), [""; 0]);
+        assert_eq!(verbs(&with("2"), Some(&made)), ["enable", "start", "reload"]);
+        let stale = seen(&made, "active", "enabled", true);
+        assert_eq!(verbs(&with("1"), Some(&stale)), ["enable", "start", "reload"]);
+        assert_eq!(SystemdService.check(&but(&with("1"), [("oneshot", true.into())])).len(), 1);
     }
 
     #[test]

@@ -11,6 +11,8 @@ pub mod fields;
 pub(crate) mod flag_files;
 pub mod kubeadm_config;
 pub mod kubelet;
+pub(crate) mod kubelet_fields;
+pub mod manifest;
 pub mod node_marks;
 pub mod pod;
 pub mod release;

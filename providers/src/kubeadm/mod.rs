@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `spec` | What a node should have: settings, components, paths, keys and certificates |
 //! | `commands` | The steps that run kubeadm, install binaries and keep backups |
-//! | `api` | The client of the API server, and the drain |
+//! | `api` | The client of the API server: drains, manifests and the pod network |
 //! | `encryption` | The rules for the keys that encrypt Secrets |
 //! | `observe` | What a node has: its state, its health, its files and its drift |
 //! | `turn` | The change that a node gets, its place in the order, and the steps around it |
-//! | `resource` | The four resource types |
+//! | `resource` | The five resource types |
 //! | `status` | The reports of all nodes of a cluster |
 //! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
 //! | `rollout` | The turns of all nodes in a plan: upgrades, runtimes and removals |
@@ -38,6 +38,7 @@ pub use self::resource::cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use self::resource::external_etcd::KubeadmExternalEtcd;
 pub(crate) use self::resource::external_etcd::{UsedEtcd, switch_to_external_etcd};
 pub use self::resource::join::KubeadmJoin;
+pub use self::resource::manifest::KubernetesManifest;
 pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;
 pub use self::resource::node_config::versions::upgrades_components;

@@ -16,17 +16,20 @@ use crate::kube_formats::encryption::Encryption;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kube_formats::yaml;
-use crate::kubeadm::api::request;
+use crate::kubeadm::api::{client, request};
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::capture::{CaptureRequest, CaptureVerdict, NodeReply, ObservedNode};
 use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, known};
 use crate::kubeadm::resource::cluster::{
-    self, Captured, ControlPlaneAttrs, is_managed, real_nodes,
+    self, Captured, ControlPlaneAttrs, is_managed, node_hosts, real_nodes,
 };
+use crate::kubeadm::resource::readiness::API_SERVER_PORT;
+use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::declared_file::secret;
 use crate::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use crate::kubeadm::spec::keys::{Capture, encryption_destination};
+use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF};
 use crate::kubeadm::spec::version::release_of;
 use crate::tls::bundle;
@@ -40,11 +43,6 @@ pub async fn is_known_not_to_be_node(look: &dyn Look, host: &Host) -> bool {
 /// Returns true if an object has a key that encrypts data in etcd.
 pub fn has_encryption_keys(object: &Value) -> bool {
     !known(object).names().is_empty()
-}
-
-/// Returns the `networking.podSubnet` that an object declares.
-pub fn pod_subnet(object: &Value) -> Option<String> {
-    Declared::of(object).ok()?.cluster_fields().remove("networking.podSubnet")
 }
 
 /// A control plane, with what its reachable nodes have.
@@ -297,11 +295,16 @@ pub struct AdminKubeconfig {
     pub host: Host,
     /// The content of the file, including the private key.
     pub text: Zeroizing<String>,
+    /// The names of its contexts, the current one first, if it has one for each node.
+    pub node_contexts: Vec<String>,
     /// When its certificate expires, as Unix time.
     pub not_after: i64,
 }
 
 /// Returns the administrator's kubeconfig of the first node on which it is valid.
+///
+/// The address of the nodes' own proxy is of no use elsewhere, so such a cluster gets a context for
+/// each node. The current one is a node whose API server is ready, if there is one.
 ///
 /// # Errors
 /// Fails if no reachable node has a usable `admin.conf`, or if all have expired at the Unix time
@@ -314,9 +317,15 @@ pub async fn kubeconfig(
     let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
     let mut problems = Vec::new();
     let mut has_expired = false;
-    for (name, node) in real_nodes(object) {
-        let found = match look.ask(&node.host, vec![query.clone()]).await {
-            Ok(replies) => replies.first().and_then(|reply| kubeconfig_in(reply, &node.host)),
+    let mut nodes = node_hosts(object);
+    let mut contexts = Vec::new();
+    if api_proxy::is_used_by(object) {
+        nodes = ready_first(look, nodes).await;
+        contexts.clone_from(&nodes);
+    }
+    for NodeHost { name, host, .. } in nodes {
+        let found = match look.ask(&host, vec![query.clone()]).await {
+            Ok(replies) => replies.first().and_then(|reply| kubeconfig_in(reply, &host, &contexts)),
             Err(error) => {
                 problems.push(error.detail);
                 continue;
@@ -348,12 +357,50 @@ pub async fn kubeconfig(
     Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
 }
 
-fn kubeconfig_in(reply: &Reply, host: &Host) -> Option<AdminKubeconfig> {
+async fn ready_first(look: &dyn Look, nodes: Vec<NodeHost>) -> Vec<NodeHost> {
+    let queries = nodes.into_iter().map(async |node| {
+        let replies = look.ask(&node.host, vec![client::readiness(&node.host).query]).await;
+        (!matches!(replies.as_deref(), Ok([Reply::Http { status: 200, .. }])), node)
+    });
+    let mut nodes = join_all(queries).await;
+    nodes.sort_by_key(|(is_down, _)| *is_down);
+    nodes.into_iter().map(|(_, node)| node).collect()
+}
+
+fn kubeconfig_in(reply: &Reply, host: &Host, contexts: &[NodeHost]) -> Option<AdminKubeconfig> {
     let Reply::File(file) = reply else { return None };
-    let config = only_credentials(file.content.as_deref()?)?;
+    let mut config = only_credentials(file.content.as_deref()?)?;
     let encoded = config["users"][0]["user"]["client-certificate-data"].as_str()?;
     let not_after = bundle::expiry(str::from_utf8(&BASE64_STANDARD.decode(encoded).ok()?).ok()?)?;
-    Some(AdminKubeconfig { host: host.clone(), text: yaml::document(&config).into(), not_after })
+    use_contexts(&mut config, contexts);
+    Some(AdminKubeconfig {
+        host: host.clone(),
+        text: yaml::document(&config).into(),
+        node_contexts: contexts.iter().map(|node| node.name.clone()).collect(),
+        not_after,
+    })
+}
+
+/// Replaces the context with one for each of the `nodes`, at the address that SSH uses. That may be
+/// in no certificate, but every API server has the name `kubernetes`.
+fn use_contexts(config: &mut Json, nodes: &[NodeHost]) {
+    let Some(current) = nodes.first() else { return };
+    let mut clusters = Vec::new();
+    let mut contexts = Vec::new();
+    for NodeHost { name, host, .. } in nodes {
+        let connection: Json = serde_json::from_str(&host.connection).unwrap_or_default();
+        let address = connection["address"].as_str().unwrap_or(&host.name);
+        let address = if address.contains(':') { format!("[{address}]") } else { address.into() };
+        let mut cluster = config["clusters"][0]["cluster"].clone();
+        cluster["server"] = format!("https://{address}:{API_SERVER_PORT}").into();
+        cluster["tls-server-name"] = "kubernetes".into();
+        clusters.push(json!({ "name": name, "cluster": cluster }));
+        let context = json!({ "cluster": name, "user": config["users"][0]["name"] });
+        contexts.push(json!({ "name": name, "context": context }));
+    }
+    config["clusters"] = clusters.into();
+    config["contexts"] = contexts.into();
+    config["current-context"] = current.name.clone().into();
 }
 
 /// Drops everything that could make kubectl run a command or read a local file.

@@ -10,6 +10,8 @@ use super::encryption::installed::KeysRequest;
 use super::encryption::usage::UsageRequest;
 use crate::kubeadm::api::client::ClientCall;
 use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
+use crate::kubeadm::api::network::{NetworkQuery, SpreadDns};
+use crate::kubeadm::api::objects::{ApplyObject, ObjectsQuery};
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::observe::capture::CaptureRequest;
 use crate::kubeadm::observe::health::Purpose;
@@ -43,6 +45,10 @@ impl ApiServerCall {
             request.answer(caller).await
         } else if let Some(request) = self.of_kind::<NodeQuery>() {
             Ok(request.answer(caller).await)
+        } else if let Some(request) = self.of_kind::<ObjectsQuery>() {
+            Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<NetworkQuery>() {
+            Ok(Box::pin(request.answer(caller)).await)
         } else {
             self.client_call(caller)?.ask(caller).await
         }
@@ -54,6 +60,10 @@ impl ApiServerCall {
             edit.run(caller).await
         } else if let Some(edit) = self.of_kind::<ManifestEdit>() {
             edit.run(caller).await
+        } else if let Some(request) = self.of_kind::<ApplyObject>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<SpreadDns>() {
+            Box::pin(request.run(caller)).await
         } else {
             self.client_call(caller)?.change(caller).await
         }

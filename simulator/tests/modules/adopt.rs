@@ -35,8 +35,14 @@ const IDS: [(&str, &str); 14] = [
 ];
 
 /// The types that the tests of all other types do not import. Some need no import.
-const NOT_IMPORTED: [&str; 5] =
-    ["container_runtime", "pki_ca", "etcd_cluster", "kubeadm_cluster", "kubeadm_node"];
+const NOT_IMPORTED: [&str; 6] = [
+    "container_runtime",
+    "kubernetes_manifest",
+    "pki_ca",
+    "etcd_cluster",
+    "kubeadm_cluster",
+    "kubeadm_node",
+];
 
 pub(super) fn objects(bench: &Bench) -> BTreeMap<InstanceAddr, Stored> {
     bench.lock().state().objects.clone()
@@ -125,9 +131,7 @@ async fn every_type_imports_existing_objects() {
     assert_eq!(known(&objects(&bench)), known(&before));
 
     // The members need not be in the state before the cluster is imported.
-    let but_ca = |kind: &str| {
-        !["pki_ca", "container_runtime", "kubeadm_cluster", "kubeadm_node"].contains(&kind)
-    };
+    let but_ca = |kind: &str| on_host(kind) || cluster(kind);
     forget(&bench, but_ca);
     let with_imports = format!("{}\n{}", hcl(1), imports(&before, but_ca));
     assert_eq!(bench.apply(&with_imports).await.changes, [""; 0]);

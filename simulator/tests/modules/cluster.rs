@@ -51,7 +51,13 @@ pub(crate) fn healthy_host(fakes: &Fakes, name: &str) -> Arc<Fake> {
     host.unit("fstrim.timer", "inactive", "disabled", &[]);
     let mut world = host.world();
     world.facts = Some(facts(name));
-    let absent = ["etcd.service", "events.service", "containerd.service"];
+    let absent = [
+        "etcd.service",
+        "events.service",
+        "containerd.service",
+        "quorate-api-proxy.service",
+        "quorate-api-proxy-reload.service",
+    ];
     world.units.extend(absent.map(|name| (name.to_owned(), None)));
     let http = |status, body: &str| Reply::Http { status, body: body.as_bytes().into() };
     world.http.insert("http://127.0.0.1:10248/healthz".into(), http(200, "ok"));

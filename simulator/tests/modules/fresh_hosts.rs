@@ -228,7 +228,7 @@ async fn installed_runtime_is_checked_before_a_node_is_initialized_or_joined() {
 async fn installed_kubeadm_checks_the_settings_before_it_initializes() {
     let unmounted = r#"{ apiServer = { extraArgs = { audit-policy-file = "/etc/audit.yaml" } } }"#;
     for (input, value, reason) in [
-        ("kubelet_configuration", "{ maxPod = 50 }", "maxPod"),
+        ("kubelet_configuration", "{ logging = { verbosty = 2 } }", "verbosty"),
         ("cluster_configuration", unmounted, "/etc/audit.yaml"),
     ] {
         let (bench, hosts, _) = machines().await;

@@ -84,6 +84,11 @@ pub(crate) fn hcl(revision: u32) -> String {
           cluster            = kubeadm_cluster.this
           depends_on         = [kubeadm_join.first]
         }}
+        resource "kubernetes_manifest" "a" {{
+          name     = "a"
+          nodes    = {{ cp = data.host.fake }}
+          manifest = "{{apiVersion: v1, kind: Namespace, metadata: {{name: a{revision}}}}}"
+        }}
         resource "host_kernel" "k" {{
           host    = data.host.fake
           modules = ["overlay"]

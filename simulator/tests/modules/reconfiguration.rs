@@ -304,7 +304,10 @@ async fn plan_refuses_misspelled_keys_and_fixed_settings() {
     let subnet = r#"cluster_configuration = { networking = { serviceSubnet = "10.8.0.0/16" } }"#;
     for (hcl, part) in [
         (config(misspelled), r#"unknown field "certSAN""#),
-        (config("kubelet_configuration = { maxPod = 1 }"), "Correct `kubelet_configuration`"),
+        (
+            config("kubelet_configuration = { logging = { verbosty = 2 } }"),
+            "Correct `kubelet_configuration`",
+        ),
         (config(&misspelled.replace(r#"["a"]"#, "[]")), r#"unknown field "certSAN""#),
         (config(r#"kubelet_configuration = { cgroupDriver = "cgroupfs" }"#), "stop all pods"),
         (config(subnet), "Remove `networking.serviceSubnet`"),

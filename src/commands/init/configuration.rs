@@ -22,6 +22,7 @@ use quorate_providers::release_catalog::RELEASES;
 use super::kubernetes::KubernetesArgs;
 use super::layout::{HARDENING, HARDENING_FILE, Layout, formatted};
 use super::machine::{MemberArg, SshHosts};
+use super::pod_network::{CNI, CNI_FILE, PodNetwork};
 use super::preparation::Preparation;
 use crate::commands::status::ssh_host;
 use crate::files::releases;
@@ -47,10 +48,10 @@ pub const IGNORED: &str = include_str!("../../../examples/gitops/.gitignore");
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct EtcdArgs {
     /// Fetch the etcd release from this base URL or directory instead of GitHub.
-    #[arg(long, value_name = "URL|DIR", requires = "members")]
+    #[arg(long, value_name = "URL|DIR", requires = "machines")]
     pub etcd_mirror: Option<String>,
     /// Install the distribution's etcd package instead of an official release.
-    #[arg(long, requires = "members", conflicts_with = "etcd_mirror")]
+    #[arg(long, requires = "machines", conflicts_with = "etcd_mirror")]
     pub etcd_package: bool,
 }
 
@@ -77,8 +78,10 @@ fn probe(
         let asks = all.iter().map(|host| hosts.ask(host, vec![Query::Facts]));
         let mut facts = facts(join_all(asks).await)?;
         for (machine, facts) in machines.iter_mut().zip(&facts) {
+            machine.name_after_host(facts)?;
             machine.use_own_address(facts)?;
         }
+        kubernetes.check_names()?;
         check_machines(members, kubernetes)?;
         let targets: Vec<_> =
             members.iter().map(|member| (ssh_host(&member.host()), member.address)).collect();
@@ -156,11 +159,16 @@ fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Re
     layout.preparation.lock_releases(context)?;
     create_file(CONFIGURATION, &layout.configuration())?;
     create_file(HARDENING_FILE, HARDENING)?;
+    let network = PodNetwork::of(layout.kubernetes);
+    if network == PodNetwork::Flannel {
+        create_file(CNI_FILE, CNI)?;
+    }
     let (version, pods) = (layout.kubernetes.version(), layout.subnets.pods);
     for line in [
         format!("{created}, and kubeadm sets up Kubernetes {version}."),
         format!("The pod subnet is {pods}. It is permanent after the first apply."),
         format!("Created {HARDENING_FILE}, with the audit log and other CIS settings."),
+        network.note(),
     ] {
         context.ui.line(line)?;
     }
@@ -169,6 +177,7 @@ fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Re
     }
     let warning = minor_of(version).and_then(|it| RELEASES.new_cluster_out_of_support(it, now()));
     context.diagnostics.extend_with(warning);
+    context.diagnostics.extend_with(network.exposure(layout.kubernetes));
     Ok(())
 }
 
@@ -238,8 +247,8 @@ fn check_unique(members: &[MemberArg]) -> Result<(), Diagnostic> {
         } else {
             continue;
         };
-        let help = "Give each machine a unique name and address. For a member that is a node too, \
-                    repeat the same NAME=[USER@]ADDRESS.";
+        let help = "Give each machine a unique name and address, as in NAME=[USER@]ADDRESS. For a \
+                    member that is a node too, repeat the same argument.";
         return Err(Diagnostic::error("Duplicate host", detail).help(help));
     }
     Ok(())
@@ -408,9 +417,7 @@ mod tests {
 
     #[test]
     fn invalid_member_arguments_are_rejected() {
-        for text in
-            ["10.0.0.6", "a=", "=10.0.0.6", "a=localhost", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"]
-        {
+        for text in ["a=", "=10.0.0.6", "a=localhost", "a=root@", "a=@10.0.0.6", "a\"=10.0.0.6"] {
             assert!(text.parse::<MemberArg>().is_err(), "{text}");
         }
         assert!(user_of(&members(&["a=ada@10.0.0.6", "b=10.0.0.7"])).is_err());

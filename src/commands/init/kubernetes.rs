@@ -12,31 +12,34 @@ use quorate_providers::kubeadm::checks::subnets::{Subnets, address_in};
 use quorate_providers::kubeadm::resource::readiness::NewNode;
 
 use super::machine::MemberArg;
+use super::pod_network::PodNetwork;
 use crate::commands::status::ssh_host;
 use crate::files::releases;
 use crate::process::context::Context;
 
+const NODE_NAMES: &str = "a node name may contain only lowercase letters, digits, '-' and '.'";
+
 /// Selects the Kubernetes nodes of a generated configuration.
 #[derive(Clone, Debug, Default, ClapArgs)]
 pub struct KubernetesArgs {
-    /// Also set up Kubernetes, with this control plane node, which may be a member too. Repeat the
-    /// option for each.
+    /// Set up Kubernetes, with this control plane node. Repeat the option for each. Unless members
+    /// are given, the nodes are the etcd members too.
     #[arg(
         long = "node",
-        value_name = "NAME=[USER@]ADDRESS",
-        value_parser = node,
-        requires_all = ["members", "control_plane_endpoint"]
+        value_name = "[NAME=][USER@]ADDRESS",
+        value_parser = node
     )]
     pub nodes: Vec<MemberArg>,
     /// Add a Kubernetes worker. Without any, the control plane nodes take pods.
     #[arg(
         long = "worker",
-        value_name = "NAME=[USER@]ADDRESS",
+        value_name = "[NAME=][USER@]ADDRESS",
         value_parser = node,
         requires = "nodes"
     )]
     pub workers: Vec<MemberArg>,
-    /// The load balancer or DNS name of the API servers. It cannot be changed later.
+    /// The load balancer or DNS name of the API servers. Without it, each node gets a proxy of its
+    /// own. The choice is permanent.
     #[arg(long, value_name = "HOST:PORT", value_parser = endpoint, requires = "nodes")]
     pub control_plane_endpoint: Option<String>,
     /// Install this Kubernetes release instead of the default one.
@@ -63,8 +66,8 @@ fn is_dns_name(text: &str) -> bool {
 
 fn node(text: &str) -> Result<MemberArg, String> {
     let node: MemberArg = text.parse()?;
-    if !is_dns_name(&node.name) {
-        return Err("a node name may contain only lowercase letters, digits, '-' and '.'".into());
+    if node.is_named() && !is_dns_name(&node.name) {
+        return Err(NODE_NAMES.into());
     }
     Ok(node)
 }
@@ -94,7 +97,20 @@ impl KubernetesArgs {
         // kubeadm creates the cluster on the control plane node with the first name.
         nodes.sort_by_key(|(name, _, node)| (!node.is_control_plane, *name));
         let nodes: Vec<_> = nodes.into_iter().map(|(_, host, node)| (host, node)).collect();
-        new_nodes::of_defaults(look, &nodes).await
+        new_nodes::of_defaults(look, &nodes, &PodNetwork::of(self).registries()).await
+    }
+
+    /// Checks the names that bare addresses have got from their hosts.
+    pub fn check_names(&self) -> Result<(), Diagnostic> {
+        let Some(node) = self.machines().find(|node| !is_dns_name(&node.name)) else {
+            return Ok(());
+        };
+        let detail = format!(
+            "{} has the host name {}, but {NODE_NAMES}. No configuration was written.",
+            node.ssh_address, node.name
+        );
+        let help = format!("Give it a name: NAME={}", node.host());
+        Err(Diagnostic::error("Machine needs a name", detail).help(help))
     }
 
     /// Returns the control plane nodes, and then the workers.
@@ -152,8 +168,8 @@ impl KubernetesArgs {
     }
 }
 
-/// Adds a release to the lock file. That precedes the configuration, so that the same command can be
-/// repeated with another version or mirror, as `help` says.
+/// Adds a release to the lock file. That precedes the configuration, so that the same command can
+/// be repeated with another version or mirror, as `help` says.
 pub fn lock(context: &Context, version: &ConfiguredVersion, help: &str) -> Result<(), Diagnostic> {
     let store = releases::store(&context.environment).frozen(context.environment.is_unattended);
     // The warnings come up again when `init` locks the releases of the configuration.

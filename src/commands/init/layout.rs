@@ -11,6 +11,7 @@ use quorate_providers::modules::Runner;
 use super::configuration::{CONFIGURATION, EtcdArgs, SNAPSHOTS, literal, quoted};
 use super::kubernetes::KubernetesArgs;
 use super::machine::{MemberArg, SshHosts};
+use super::pod_network::{CNI_FILE, PodNetwork};
 use super::preparation::Preparation;
 
 /// The name of the file with the audit log and the other CIS settings.
@@ -41,13 +42,15 @@ pub struct Layout<'a> {
 impl Layout<'_> {
     /// Returns the content of `main.hcl`.
     pub fn configuration(&self) -> String {
-        let mut blocks = Vec::new();
+        let mut locals = Vec::new();
         if self.are_members_the_nodes() {
             let comment = "# Each is an etcd member and a Kubernetes node. Edit this map to add, \
                            replace or remove one.";
-            let machines = format!("machines = {}", addresses(self.members));
-            blocks.push(block("locals", &[comment.to_owned(), machines]));
+            locals.push(format!("{comment}\nmachines = {}\n", addresses(self.members)));
         }
+        let pods = self.subnets.pods;
+        locals.push(format!("pod_subnet = \"{pods}\" # permanent after the first apply"));
+        let mut blocks = vec![block("locals", &locals)];
         blocks.extend(self.ssh_hosts().block());
         blocks.extend([self.etcd_module(), self.preparation_module(), self.kubernetes_module()]);
         formatted(blocks.join("\n"))
@@ -117,17 +120,19 @@ impl Layout<'_> {
         } else {
             format!("workers = {}", addresses(workers))
         });
-        let endpoint = control_plane_endpoint.as_deref().unwrap_or_default();
-        lines.push(string("control_plane_endpoint", endpoint));
+        lines.extend(control_plane_endpoint.iter().map(|it| string("control_plane_endpoint", it)));
         lines.push(string("kubernetes_version", self.kubernetes.version()));
         lines.extend(kubernetes_mirror.iter().map(|mirror| string("kubernetes_mirror", mirror)));
         lines.push(r#"encryption_keys = ["key1"]"#.to_owned());
+        if PodNetwork::of(self.kubernetes) == PodNetwork::Flannel {
+            lines.push(format!("manifests = {{ cni = local.flannel }} # in {CNI_FILE}"));
+        }
         lines.push(self.settings());
         block(r#"module "kubernetes""#, &lines)
     }
 
     fn settings(&self) -> String {
-        let mut subnets = format!("podSubnet = \"{}\"", self.subnets.pods);
+        let mut subnets = "podSubnet = local.pod_subnet".to_owned();
         if let Some(services) = self.subnets.services {
             subnets += &format!(", serviceSubnet = \"{services}\"");
         }
@@ -137,7 +142,7 @@ impl Layout<'_> {
             files = local.files
             kubelet_configuration = local.kubelet
             cluster_configuration = {{
-              networking = {{ {subnets} }} # permanent after the first apply
+              networking = {{ {subnets} }}
               apiServer = local.api_server
               controllerManager = local.controller_manager
               scheduler = local.scheduler
@@ -183,6 +188,7 @@ mod tests {
     use super::*;
     use crate::commands::init::configuration::check_machines;
     use crate::commands::init::migrate::InitArgs;
+    use crate::commands::init::pod_network::CNI;
     use crate::reference::tests::assert_valid;
 
     #[derive(Parser)]
@@ -193,16 +199,18 @@ mod tests {
 
     /// Returns the `main.hcl` for these arguments of `init`, or the summary of the error.
     fn written(arguments: &str) -> Result<String, &'static str> {
-        let arguments = arguments.replace(" -", " --").replace('\\', "");
+        let arguments = format!(" {arguments}").replace(" -", " --");
         let command = ["init"].into_iter().chain(arguments.split_whitespace());
-        let InitArgs { members, etcd, kubernetes, .. } = &Init::parse_from(command).args;
+        let args = Init::parse_from(command).args;
+        let (members, InitArgs { etcd, kubernetes, .. }) = (args.members_or_nodes(), &args);
         check_machines(members, kubernetes).map_err(|error| error.summary)?;
         let subnets = kubernetes.choose_subnets(members, &[]).unwrap();
         let preparation = Preparation::of(&[], None);
         let layout =
             Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets, preparation };
         let text = layout.configuration();
-        assert_valid([(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING)].into_iter().collect());
+        let files = [(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING), (CNI_FILE, CNI)];
+        assert_valid(files.into_iter().collect());
         Ok(text)
     }
 
@@ -210,7 +218,7 @@ mod tests {
     fn command_in_the_readme_writes_the_example_in_the_readme() {
         let readme = include_str!("../../../README.md");
         let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
-        let text = written(block("```sh\nquorate init ")).unwrap();
+        let text = written(block("```sh\nquorate init ").lines().next().unwrap()).unwrap();
         assert_eq!(text, block("```hcl\n"));
         assert_eq!(text, include_str!("../../../examples/three-machines/main.hcl"));
     }
@@ -226,7 +234,20 @@ mod tests {
         ] {
             let text = written(&format!("a=10.0.0.6 {nodes} -control-plane-endpoint=lb")).unwrap();
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
-            assert!(text.contains(r#"podSubnet = "10.244.0.0/16""#), "{text}");
+            assert!(text.contains(r#"pod_subnet = "10.244.0.0/16""#), "{text}");
+        }
+    }
+
+    #[test]
+    fn endpoint_is_optional_and_ipv6_gets_no_cni() {
+        for (arguments, expected) in [
+            ("-node a=10.0.0.6", [false, true]),
+            ("-node a=10.0.0.6 -control-plane-endpoint=lb", [true, true]),
+            ("-node a=fd00::6 -etcd-package", [false, false]),
+        ] {
+            let text = written(arguments).unwrap();
+            let inputs = ["control_plane_endpoint", "manifests"];
+            assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
         }
     }
 

@@ -10,11 +10,13 @@ use quorate_providers::attrs;
 
 use super::configuration::quoted;
 
-/// A member or a node: `infra0=root@10.0.0.6`, `root@etcd0.example.com`, or with one address for
-/// SSH and another for the cluster, `infra0=root@203.0.113.6,10.0.0.6`.
+/// A member or a node: `infra0=root@10.0.0.6`, `root@etcd0.example.com`, `10.0.0.6`, or with one
+/// address for SSH and another for the cluster, `infra0=root@203.0.113.6,10.0.0.6`.
 #[derive(Clone, Debug)]
 pub struct MemberArg {
+    /// A bare address is its own name until [`MemberArg::name_after_host`].
     pub name: String,
+    is_named: bool,
     pub user: Option<String>,
     /// The address at which the other machines reach it.
     pub address: IpAddr,
@@ -26,8 +28,9 @@ impl FromStr for MemberArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<MemberArg, String> {
-        let form =
-            || "expected a member such as infra0=root@10.0.0.6 or etcd0.example.com".to_owned();
+        let form = || {
+            "expected a machine such as cp0=root@10.0.0.6, 10.0.0.6 or cp0.example.com".to_owned()
+        };
         let (text, own_address) = match text.split_once(',') {
             Some((text, own)) => (text, Some(own.parse::<IpAddr>().map_err(|_| form())?)),
             None => (text, None),
@@ -37,16 +40,21 @@ impl FromStr for MemberArg {
             Some((user, address)) => (Some(user.to_owned()), address),
             None => (None, place),
         };
-        let is_unnamed = !text.contains('=') && address.parse::<IpAddr>().is_err();
-        let name = if is_unnamed { address.split('.').next().unwrap_or(address) } else { name };
+        let is_named = text.contains('=') || address.parse::<IpAddr>().is_err();
+        let name = match address.split('.').next() {
+            _ if text.contains('=') => name,
+            Some(first_label) if is_named => first_label,
+            _ => address,
+        };
         let (ssh_address, dns_name) = match address.parse() {
-            _ if !is_name(name) || !user.as_deref().is_none_or(is_name) => return Err(form()),
+            _ if is_named && !is_name(name) => return Err(form()),
+            _ if !user.as_deref().is_none_or(is_name) => return Err(form()),
             Ok(address) => (address, None),
             Err(_) if is_name(address) => (resolve(address)?, Some(address.to_lowercase())),
             Err(_) => return Err(form()),
         };
         let address = own_address.unwrap_or(ssh_address);
-        Ok(MemberArg { name: name.to_owned(), user, address, ssh_address, dns_name })
+        Ok(MemberArg { name: name.to_owned(), is_named, user, address, ssh_address, dns_name })
     }
 }
 
@@ -80,6 +88,32 @@ impl MemberArg {
     pub fn host(&self) -> String {
         let user = self.user.as_ref().map(|user| format!("{user}@"));
         format!("{}{}", user.unwrap_or_default(), self.ssh_address)
+    }
+
+    /// Returns false for a bare address whose host has not been asked for its name yet.
+    pub fn is_named(&self) -> bool {
+        self.is_named
+    }
+
+    /// Gives a bare address the first label of its host name, in lowercase as the kubelet has it.
+    pub fn name_after_host(&mut self, facts: &Value) -> Result<(), Diagnostic> {
+        if self.is_named {
+            return Ok(());
+        }
+        let hostname = attrs::text(facts, "hostname").unwrap_or_default().to_lowercase();
+        let name = hostname.split('.').next().unwrap_or_default();
+        if !is_name(name) || name == "localhost" {
+            let detail = format!(
+                "{} has the host name {hostname:?}, which cannot name a machine. No configuration \
+                 was written.",
+                self.ssh_address
+            );
+            let help = format!("Give it a name: NAME={}", self.host());
+            return Err(Diagnostic::error("Machine needs a name", detail).help(help));
+        }
+        self.name = name.to_owned();
+        self.is_named = true;
+        Ok(())
     }
 
     /// Returns true if SSH uses another address than the cluster.
@@ -182,6 +216,21 @@ impl<'a> SshHosts<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn bare_address_takes_the_host_name() {
+        for (argument, hostname, expected) in [
+            ("10.0.0.6", "Web-1.example.org", Some("web-1")),
+            ("root@fd00::6", "web", Some("web")),
+            ("a=10.0.0.6", "web", Some("a")),
+            ("10.0.0.6", "localhost.localdomain", None),
+            ("10.0.0.6", "a\" = ${b}", None),
+        ] {
+            let mut machine: MemberArg = argument.parse().unwrap();
+            let result = machine.name_after_host(&Value::object([("hostname", hostname.into())]));
+            assert_eq!(result.ok().map(|()| &*machine.name), expected, "{argument} {hostname}");
+        }
+    }
 
     #[test]
     fn cluster_gets_an_address_that_the_machine_has() {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use clap::Args as ClapArgs;
+use clap::{ArgGroup, Args as ClapArgs};
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, DiskFiles, values_of};
 use quorate_engine::diag::Diagnostic;
@@ -25,10 +25,12 @@ use crate::ui::MIGRATE;
 /// Arguments of `init`.
 #[derive(Clone, Debug, Default, ClapArgs)]
 #[command(mut_arg("input", switch))]
+#[command(group(ArgGroup::new("machines").args(["members", "nodes"]).multiple(true)))]
 pub struct InitArgs {
-    /// Generate a configuration for a new cluster with these members. If SSH uses another address
-    /// than the cluster, add the cluster's after a comma.
-    #[arg(value_name = "NAME=[USER@]ADDRESS")]
+    /// Generate a configuration for a new cluster with these etcd members. A machine without a name
+    /// gets its host name. If SSH uses another address than the cluster, add the cluster's after a
+    /// comma.
+    #[arg(value_name = "[NAME=][USER@]ADDRESS")]
     pub members: Vec<MemberArg>,
     /// The etcd installation of a new cluster.
     #[command(flatten)]
@@ -52,6 +54,13 @@ pub struct InitArgs {
     /// With "false", as in a pipeline: never prompt, and add no checksum or signing key.
     #[arg(long, default_value_t = true)]
     pub input: bool,
+}
+
+impl InitArgs {
+    /// Returns the members of a new cluster. Unless any are given, those are its nodes.
+    pub fn members_or_nodes(&self) -> &[MemberArg] {
+        if self.members.is_empty() { &self.kubernetes.nodes } else { &self.members }
+    }
 }
 
 /// Initializes the configured backend for this directory, migrating the state if requested.

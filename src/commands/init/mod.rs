@@ -5,6 +5,7 @@ pub mod kubernetes;
 mod layout;
 pub mod machine;
 pub mod migrate;
+mod pod_network;
 mod preparation;
 
 use std::path::Path;
@@ -29,9 +30,10 @@ use crate::view::page::Tone;
 /// Initializes the working directory. Safe to run repeatedly.
 pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
     make_dir()?;
-    if !args.members.is_empty() {
+    let members = args.members_or_nodes();
+    if !members.is_empty() {
         must_be_empty()?;
-        configuration::write(context, &args.members, &args.etcd, &args.kubernetes)?;
+        configuration::write(context, members, &args.etcd, &args.kubernetes)?;
     }
     let config = if is_empty() {
         context.diagnostics.extend_with(terraform_names::files(&[]));
@@ -202,12 +204,12 @@ fn print_result(context: &mut Context, config: Option<&Config>) -> io::Result<()
         page.gap()?;
         page.prose(
             "To get started, create a .hcl configuration file, or generate one from the names and \
-             addresses of the members:",
+             addresses of the machines. For Kubernetes, and for etcd alone:",
         )?;
-        return page.advise(help!(
-            "  {}",
-            Quorate::Init.with_all(["a=root@10.0.0.6", "b=root@10.0.0.7", "c=root@10.0.0.8"])
-        ));
+        let machines = ["a=root@10.0.0.6", "b=root@10.0.0.7", "c=root@10.0.0.8"];
+        let nodes = machines.into_iter().flat_map(|machine| ["-node", machine]);
+        page.advise(help!("  {}", Quorate::Init.with_all(nodes)))?;
+        return page.advise(help!("  {}", Quorate::Init.with_all(machines)));
     }
     page.line(page.paint(Tone::Add, "Quorate has been successfully initialized!"))?;
     page.line(

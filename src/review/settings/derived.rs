@@ -32,9 +32,13 @@ impl<'p> Members<'p> {
             .any(|bundle| bundle.contains(old_ca.trim()) && bundle.contains(new_ca.trim()))
     }
 
-    /// Returns true if an input of a snapshot job only repeats a setting of a member.
+    /// Returns true if an input of a generated file only repeats a setting of a member or a node.
     pub fn explain(&self, input: &Setting) -> bool {
         let name = input.attribute.as_str();
+        // `access::hosts` names each node that comes or goes.
+        if name == "api_servers" {
+            return true;
+        }
         let value = if input.new.is_some() { input.new_text() } else { input.old_text() };
         let Some(value) = value else { return false };
         match name {
@@ -87,7 +91,9 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         }
         (_, "ca") => comparison.is_generated || !setting.key.is_empty(),
         // These are digests of other settings.
-        ("systemd_service" | "container_runtime", "restart_on") => true,
+        ("systemd_service" | "container_runtime", "restart_on" | "reload_on") => true,
+        // `access::resources` names each object that a step applies.
+        ("kubernetes_manifest", _) => true,
         ("container_runtime", "containerd" | "runc" | "cni_plugins") => {
             follows_from_version(comparison, setting)
         }
@@ -100,8 +106,8 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
     }
 }
 
-/// Returns true for the directory and the checksums of a release that gets a line for its version or
-/// its mirror. Other checksums for the same release are listed. A new host may have another
+/// Returns true for the directory and the checksums of a release that gets a line for its version
+/// or its mirror. Other checksums for the same release are listed. A new host may have another
 /// architecture.
 fn follows_from_version(runtime: &Comparison<'_>, setting: &Setting) -> bool {
     if matches!(setting.key.as_str(), "version" | "mirror") {

@@ -17,6 +17,10 @@ impl Scheduler<'_> {
         matches!(self.change(index), Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. })
     }
 
+    fn delays_removals(&self, index: usize) -> bool {
+        self.change(index).planned().is_none_or(|planned| !planned.delays_no_removal)
+    }
+
     fn is_removed(&self, index: usize) -> bool {
         matches!(self.change(index).action(), Action::Delete | Action::Forget)
     }
@@ -106,6 +110,9 @@ impl Scheduler<'_> {
             self.graph.add_dependency(job, gate);
         }
         for (gate, index) in self.users(state, &gates) {
+            if !self.delays_removals(index) {
+                continue;
+            }
             self.graph.add_dependency(gate, self.objects[index]);
             // The dependent's old object outlives the creation of its new one, and still uses this.
             if self.creates_before_destroy(index) {
@@ -132,7 +139,7 @@ impl Scheduler<'_> {
             let Some(gate) = gates.get(block) else { continue };
             let dependents = self.transitive_dependents(state, block);
             for (index, object) in objects.iter().enumerate() {
-                if dependents.contains(&object.addr.config()) {
+                if dependents.contains(&object.addr.config()) && self.delays_removals(index) {
                     clients.push((*gate, index));
                 }
             }

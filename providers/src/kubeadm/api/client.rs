@@ -101,6 +101,11 @@ pub(crate) fn get(host: &Host, route: ApiRoute, path: &str) -> Ask {
     )
 }
 
+/// Reads a path from the API server of the caller's host, as a part of another request.
+pub(crate) async fn get_own(caller: &Caller, path: String) -> Result<Reply, WorldError> {
+    caller.answer(&get(&caller.host, ApiRoute::Own, &path).query).await
+}
+
 /// Requests a URL as the kubelet does for a probe.
 pub(crate) fn probe(host: &Host, url: &str) -> Ask {
     steps::ask(host, Query::Api { request: request(ClientCall::Probe(url.to_owned())) })

@@ -3,6 +3,8 @@
 pub(crate) mod client;
 pub mod drain;
 pub(crate) mod kubeconfig;
+pub mod network;
+pub mod objects;
 pub(crate) mod paging;
 pub(crate) mod request;
 pub(crate) mod response;

@@ -5,6 +5,7 @@
 
 use quorate_engine::world::{Ask, Host, Op, Query};
 use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
 
 use crate::host::steps;
@@ -28,4 +29,9 @@ pub(crate) fn call<R: NodeRequest>(request: &R, what: String) -> Op {
 /// Tells a request from those for etcd.
 pub(crate) fn envelope(request: Json) -> Json {
     json!({ "api_server": request })
+}
+
+/// Reads the request of a query or a step, if it is of this kind.
+pub(crate) fn of_kind<R: NodeRequest + DeserializeOwned>(request: &Json) -> Option<R> {
+    R::deserialize(request["api_server"].get(R::NAME)?).ok()
 }

@@ -137,8 +137,10 @@ pub fn planned_proxy(objects: &[Proposed<'_>], machine: &Machine) -> Option<Stri
 pub struct Puller<'a> {
     /// What it reports.
     pub machine: &'a Machine,
-    /// Where the images are, such as `registry.k8s.io`.
+    /// Where the images of Kubernetes are, such as `registry.k8s.io`.
     pub repository: &'a str,
+    /// The registries of the manifests, such as `ghcr.io`.
+    pub other_registries: &'a BTreeSet<String>,
     /// The URL of its runtime's proxy. It may have a password.
     pub proxy: Option<String>,
 }
@@ -152,10 +154,10 @@ pub async fn to_registries(look: &dyn Look, pullers: &[Puller<'_>]) -> Option<Di
         return None;
     }
     let rows: String = rows.iter().map(|row| format!("\n  - {row}")).collect();
-    let detail = format!("kubeadm fails unless these machines get their images otherwise:{rows}");
+    let detail = format!("The apply fails unless these machines get their images otherwise:{rows}");
     let help = "Behind a proxy, set `proxy` in the module `host-preparation`. For a private \
-                registry, set `imageRepository` in `cluster_configuration`. Ignore this if the \
-                runtime has a mirror.";
+                registry, set `imageRepository` in `cluster_configuration`, and edit the images of \
+                the manifests. Ignore this if the runtime has a mirror.";
     Some(Diagnostic::warning("Registry is unreachable", detail).help(help))
 }
 
@@ -163,19 +165,27 @@ impl Puller<'_> {
     async fn failure(&self, look: &dyn Look) -> Option<String> {
         let Machine { host, inventory, .. } = self.machine;
         let mut images = inventory.containerd.iter().flat_map(|found| &found.kube_proxy_images);
+        // Whoever preloads those of Kubernetes does so with the others too.
         if images.any(|image| image.starts_with(self.repository)) {
             return None;
         }
-        let registry = socket_of(self.repository, HTTPS_PORT)?;
-        let (target, what) = match &self.proxy {
-            Some(url) => (socket_of(url, default_port(url))?, "its proxy".to_owned()),
-            None => (registry.clone(), registry.0),
+        let to: Vec<(String, u16)> = match &self.proxy {
+            Some(url) => vec![socket_of(url, default_port(url))?],
+            None => {
+                let names =
+                    self.other_registries.iter().map(String::as_str).chain([self.repository]);
+                let sockets = names.filter_map(|name| socket_of(name, HTTPS_PORT));
+                BTreeSet::from_iter(sockets).into_iter().collect()
+            }
         };
-        let replies = look.ask(host, vec![Query::Connections { to: vec![target] }]).await.ok()?;
+        let replies = look.ask(host, vec![Query::Connections { to: to.clone() }]).await.ok()?;
         let [Reply::Connections(attempts)] = &replies[..] else { return None };
-        if attempts.first() == Some(&Connection::Open) {
+        let failed = to.iter().zip(attempts).filter(|(_, attempt)| **attempt != Connection::Open);
+        let failed: Vec<&str> = failed.map(|((name, _), _)| name.as_str()).collect();
+        if failed.is_empty() {
             return None;
         }
+        let what = if self.proxy.is_some() { "its proxy".to_owned() } else { failed.join(" or ") };
         let has_unused_proxy = self.proxy.is_none() && inventory.proxy.for_https().is_some();
         let hint =
             if has_unused_proxy { ". Its logins have a proxy, but its runtime none" } else { "" };

@@ -4,5 +4,6 @@
 pub mod cluster;
 pub(crate) mod external_etcd;
 pub mod join;
+pub mod manifest;
 pub(crate) mod node_config;
 pub mod readiness;

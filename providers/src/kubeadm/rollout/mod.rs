@@ -2,7 +2,9 @@
 //! container runtime or a kubelet, upgrades, and removals of nodes.
 
 pub(crate) mod existing_nodes;
+mod manifests;
 mod node_names;
+mod other_workers;
 mod package;
 mod preparation;
 mod removal;
@@ -34,7 +36,7 @@ use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
-use crate::kubeadm::resource::node_config;
+use crate::kubeadm::resource::{manifest, node_config};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::order::Precedence;
@@ -81,6 +83,7 @@ impl Machines for RollingMachines {
                 "kubeadm_cluster" => {
                     planner.remove_control_plane_nodes(object);
                     planner.upgrade_nodes(object);
+                    planner.name_other_workers(object);
                 }
                 "kubeadm_join" => {
                     planner.register_again(object);
@@ -92,6 +95,7 @@ impl Machines for RollingMachines {
         planner.replace_remaining_packages();
         planner.describe_successors();
         planner.record_node_names();
+        planner.order_manifests();
         planner.finish()
     }
 
@@ -216,7 +220,7 @@ impl<'a> RolloutPlanner<'a> {
             cluster: rollout.cluster.clone(),
             selected: BTreeSet::new(),
             expects_restarts: plan.is_part_of_restore
-                || plan.objects.iter().any(|object| object.is_unfinished),
+                || plan.objects.iter().any(|it| it.is_unfinished && kind(it) != manifest::KIND),
             secret_files: Vec::new(),
         };
         self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
@@ -269,7 +273,7 @@ impl<'a> RolloutPlanner<'a> {
     fn finish(mut self) -> MachineRollout {
         let lost_programs = self.check_required_programs();
         self.result.errors.extend(lost_programs);
-        self.result.prerequisites = preparation::prerequisites(self.plan);
+        self.result.prerequisites.extend(preparation::prerequisites(self.plan));
         self.result.contained = self.contained_jobs();
         self.turns.sort_by_key(|(rank, _)| *rank);
         self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();

@@ -77,7 +77,7 @@ impl Workers {
         if object.is_unfinished && object.before.is_none() {
             return false;
         }
-        attrs::same(recorded, after, &["name", "names", "restart_on", "versions"])
+        attrs::same(recorded, after, &["name", "names", "reload_on", "restart_on", "versions"])
     }
 }
 

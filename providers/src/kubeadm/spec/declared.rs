@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
+use quorate_engine::suggest::did_you_mean;
 use quorate_engine::value::Value;
 use quorate_transport::path::{below, objection};
 use serde::{Deserialize, Serialize};
@@ -26,6 +28,7 @@ use crate::kube_formats::duration::parse_duration;
 use crate::kube_formats::encryption;
 use crate::kube_formats::fields::{self, Fields};
 use crate::kube_formats::kubeadm_config::Settings;
+use crate::kube_formats::kubelet_fields;
 use crate::kube_formats::pod::is_false;
 use crate::kube_formats::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube_formats::version::KubernetesVersion;
@@ -209,6 +212,15 @@ impl Declared {
         // A gate would notice it too, but a new node has none, and turning encryption on in the
         // same change rules out the rollback.
         let fields = declared.cluster_fields();
+        let mut flags = fields.keys().filter_map(|path| path.split_once(".extraArgs."));
+        if let Some((section, flag)) = flags.find(|(_, flag)| flag.starts_with('-')) {
+            let detail = format!("`{flag}` in `{section}.extraArgs` starts with a dash.");
+            let error = Diagnostic::error("Invalid flag name", detail);
+            return Err(Refusal::of(
+                cluster_configuration,
+                error.help("Remove the leading dashes."),
+            ));
+        }
         if fields.get("apiServer.extraArgs.anonymous-auth").is_some_and(|value| is_false(value)) {
             let detail = format!(
                 "With `anonymous-auth=false`, the API server answers its probes with status 401, \
@@ -239,6 +251,27 @@ impl Declared {
             if let Some(why) = declared.objection_to_file(path) {
                 let detail = format!("{path:?} cannot be one of the files: {why}.");
                 return Err(attrs::invalid(Names::<DeclaredAttrs>::control_plane_files, detail));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses a field that the kubelets of a `minor` version do not have. Those of a later release
+    /// than Quorate knows may have any. Of an unknown one, only a likely typo is refused.
+    pub fn check_kubelet_fields(&self, minor: Option<u32>) -> Result<(), Refusal> {
+        if minor > Some(kubelet_fields::MINOR_VERSION) {
+            return Ok(());
+        }
+        for name in self.kubelet.keys() {
+            if kubelet_fields::names().any(|known| known == name) {
+                continue;
+            }
+            let suggestion = did_you_mean(name, kubelet_fields::names());
+            if suggestion.is_some() || minor.is_some() {
+                let detail = format!("A KubeletConfiguration has no field `{name}`.");
+                let error =
+                    Diagnostic::error("Unknown kubelet setting", detail).maybe_help(suggestion);
+                return Err(Refusal::of(Names::<DeclaredAttrs>::kubelet_configuration, error));
             }
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! What a node should have. Nothing here contacts a host.
 
+pub mod api_proxy;
 pub mod certificates;
 pub(crate) mod component;
 pub(crate) mod declared;

@@ -4,6 +4,7 @@
 pub mod api_servers;
 mod implausible;
 mod outage;
+mod outdated_proxies;
 mod removed_nodes;
 
 use std::collections::BTreeMap;
@@ -37,6 +38,7 @@ use crate::kubelet::failure_log::plain;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
+pub use self::outdated_proxies::OutdatedProxy;
 pub use self::removed_nodes::RemovedNode;
 
 /// A Kubernetes cluster: the nodes that the objects of one module list.
@@ -56,6 +58,8 @@ pub struct Kubernetes {
     pub untainted: Vec<String>,
     /// The nodes that an apply has removed.
     pub removed: Vec<RemovedNode>,
+    /// The nodes whose proxy lacks an API server.
+    pub outdated_proxies: Vec<OutdatedProxy>,
     /// The machines in the state, with their IDs.
     pub machines: Vec<Machine>,
     /// The Node objects, including those that Quorate does not manage, or why they could not be
@@ -99,6 +103,10 @@ impl Kubernetes {
             let Some(addr) = &cluster.addr else { continue };
             cluster.removed = RemovedNode::all_in(&state.removed_nodes, &addr.module);
             cluster.machines = state.machines.to_vec();
+            let objects = state.objects_of(&[cluster::KIND, "systemd_service"], registry);
+            cluster.outdated_proxies = OutdatedProxy::all_in(&objects, &addr.module);
+            let nodes = &cluster.nodes;
+            cluster.outdated_proxies.retain(|proxy| nodes.iter().any(|it| it.name == proxy.node));
         }
         clusters
     }
@@ -147,6 +155,7 @@ impl Kubernetes {
             nodes: Vec::new(),
             untainted: Vec::new(),
             removed: Vec::new(),
+            outdated_proxies: Vec::new(),
             machines: Vec::new(),
             objects: None,
         }

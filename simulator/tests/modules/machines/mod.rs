@@ -1,6 +1,8 @@
 //! The rolling procedure for machines, on a member, two control plane nodes and two workers.
 
+mod api_proxy;
 mod kills;
+mod manifests;
 mod node_plans;
 mod reboots;
 mod registration;

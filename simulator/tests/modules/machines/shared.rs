@@ -41,7 +41,9 @@ pub(super) fn config(names: &[&str]) -> String {
           transport = "fake"
           address   = each.key
         }"#;
-    main + &file("examples/three-machines/hardening.hcl") + hosts
+    main + &file("examples/three-machines/hardening.hcl")
+        + &file("examples/three-machines/cni.hcl")
+        + hosts
 }
 
 impl Cluster {
@@ -229,7 +231,7 @@ async fn reinstalled_machine_joins_again() {
 
 #[tokio::test(start_paused = true)]
 async fn machine_gives_up_one_role_and_keeps_the_other() {
-    for (input, is_node) in [("members       = ", true), ("nodes                  = ", false)] {
+    for (input, is_node) in [("members       = ", true), ("nodes              = ", false)] {
         let cluster = Cluster::shared().await;
         let others = r#"{ for name, value in MAP : name => value if name != "cp0" }"#;
         let [hosts, machines] =
@@ -382,7 +384,9 @@ async fn virtual_ip_and_runtime_precede_kubeadm() {
     const KEEPALIVED: &str = "keepalived.service";
     let cluster = Cluster::empty();
     let host = cluster.host("cp0");
-    let hcl = config(&["cp0"]) + &file("examples/virtual-ip/keepalived.hcl");
+    let endpoint = "control_plane_endpoint = \"10.0.0.100:6443\"\nencryption_keys";
+    let hcl = config(&["cp0"]).replace("encryption_keys", endpoint)
+        + &file("examples/virtual-ip/keepalived.hcl");
     crate::nodes::set_fact(&host, "has_container_runtime", false.into());
     host.world().units.insert(KEEPALIVED.to_owned(), None);
     assert_fails(cluster.apply(&hcl).await, &[KEEPALIVED]);

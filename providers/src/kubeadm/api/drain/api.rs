@@ -16,7 +16,7 @@ use super::cordon::{self, Ready, Scheduling};
 use super::pods::{self, EvictedPod, Pods};
 use crate::kube_formats::node_marks::NodeMarks;
 use crate::kube_formats::taint::TaintChange;
-use crate::kubeadm::api::client::{self, ApiRoute, Client};
+use crate::kubeadm::api::client::{Client, get_own};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::api::response::{object_in, response_body, why_unusable};
@@ -66,7 +66,7 @@ impl NodeQuery {
         let result = match self {
             NodeQuery::All => {
                 let keep = |node: &Json| (node["metadata"]["name"].clone(), Scheduling::of(node));
-                json!(paging::list(|path| get(caller, path), NODES, None, keep).await)
+                json!(paging::list(|path| get_own(caller, path), NODES, None, keep).await)
             }
             NodeQuery::PodsOn(name) => json!(read_pods(caller, name).await),
         };
@@ -150,7 +150,7 @@ impl NodeEdit {
         let mut result = Ok(());
         for pod in &to_evict {
             // An admission webhook may turn down one eviction until the others have begun.
-            let evicted = evict(&client, pod).await;
+            let evicted = evict(&client, &pod.namespace, &pod.name, &pod.uid).await;
             result = result.and(evicted);
         }
         result
@@ -158,8 +158,12 @@ impl NodeEdit {
 }
 
 /// (kubernetes.io: "API-initiated Eviction")
-async fn evict(client: &Client<'_>, pod: &EvictedPod) -> Result<(), String> {
-    let EvictedPod { namespace, name, uid, .. } = pod;
+pub(crate) async fn evict(
+    client: &Client<'_>,
+    namespace: &str,
+    name: &str,
+    uid: &str,
+) -> Result<(), String> {
     let eviction = json!({
         "apiVersion": "policy/v1",
         "kind": "Eviction",
@@ -185,20 +189,21 @@ fn is_due_to_budget(body: &[u8]) -> bool {
     status["details"]["causes"][0]["reason"] == "DisruptionBudget"
 }
 
-async fn get(caller: &Caller, path: String) -> Result<Reply, WorldError> {
-    caller.answer(&client::get(&caller.host, ApiRoute::Own, &path).query).await
-}
-
 async fn read_node(caller: &Caller, name: &str) -> Result<Option<Json>, String> {
-    match get(caller, format!("{NODES}/{name}")).await.map_err(|error| error.detail)? {
+    match get_own(caller, format!("{NODES}/{name}")).await.map_err(|error| error.detail)? {
         Reply::Http { status: 404, .. } => Ok(None),
         reply => object_in(&reply).map(Some).ok_or_else(|| why_unusable(&reply)),
     }
 }
 
 async fn list_pods(caller: &Caller, node: &str) -> Result<Vec<Json>, String> {
-    paging::list(|path| get(caller, path), PODS, Some(("spec.nodeName", node)), pods::essentials)
-        .await
+    paging::list(
+        |path| get_own(caller, path),
+        PODS,
+        Some(("spec.nodeName", node)),
+        pods::essentials,
+    )
+    .await
 }
 
 async fn read_pods(caller: &Caller, name: &str) -> Result<Pods, String> {
@@ -220,7 +225,7 @@ async fn read_budgets(caller: &Caller, pods: &Pods) -> Vec<Json> {
     for namespace in namespaces {
         lists.push(async move {
             let path = format!("/apis/policy/v1/namespaces/{namespace}/poddisruptionbudgets");
-            let list = paging::list(|path| get(caller, path), &path, None, pods::essentials);
+            let list = paging::list(|path| get_own(caller, path), &path, None, pods::essentials);
             tokio::time::timeout(BUDGETS_LIMIT, list).await.ok()?.ok()
         });
     }

@@ -16,7 +16,7 @@ use quorate_engine::world::{Host, NodeEffect, Op, Reply, Retry, Step};
 use super::request;
 
 pub use self::api::NodeEdit;
-pub(crate) use self::api::{NodeQuery, decode};
+pub(crate) use self::api::{NodeQuery, decode, evict};
 pub use self::pods::EvictedPod;
 pub(crate) use self::pods::Pods;
 

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
@@ -18,6 +18,7 @@ use crate::host::steps;
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::resource::node_config;
+use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
 use crate::kubeadm::turn::restart;
 use crate::kubelet::failure_log;
@@ -159,6 +160,15 @@ fn endpoint_status(endpoint: &str, replies: &[Reply]) -> WaitStatus {
         [Reply::Value(why)] => why.as_str().unwrap_or_default(),
         _ => "nothing accepts connections there",
     };
+    if endpoint == api_proxy::ENDPOINT {
+        let why = format!("the API server is ready, but {endpoint} does not reach it: {cause}");
+        let advice = help!(
+            "{}\nTo continue, run: {}",
+            Help::from(api_proxy::HELP),
+            Quorate::Apply.scope(Scope::AsWritten)
+        );
+        return WaitStatus::Advised(Box::new(WaitStatus::Pending(why)), advice);
+    }
     let why = format!(
         "the API server is ready, but `control_plane_endpoint` {endpoint} does not reach it: \
          {cause}"

@@ -530,7 +530,9 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
     if let Some(version) = ControlPlaneAttrs::of(config).kubernetes_version() {
         release_of(&version)?;
     }
-    Declared::check(config)
+    Declared::check(config)?;
+    Declared::of(config)?
+        .check_kubelet_fields(declared_version(config).as_deref().and_then(minor_of))
 }
 
 /// Returns the version with which `kubeadm init` runs on `node`, if it is known.

@@ -13,7 +13,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 16] = [
+const CONTROL_PLANE: [Input; 17] = [
     [
         "etcd",
         "module.etcd",
@@ -47,6 +47,7 @@ const CONTROL_PLANE: [Input; 16] = [
     ],
     ["kubelet_configuration", "local.kubelet", "{ maxPods = 50 }"],
     ["files", "local.files", r#"{ "/etc/kubernetes/audit/policy.yaml" = "rules: []" }"#],
+    ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     ["ignore_preflight_errors", r#"["Mem"]"#, r#"["NumCPU"]"#],
     ["skip_phases", r#"["addon/coredns"]"#, r#"["addon/kube-proxy"]"#],

@@ -1,0 +1,11 @@
+# Quorate applies these after all other changes, so that one which fails holds up nothing.
+resource "kubernetes_manifest" "this" {
+  for_each = var.manifests
+
+  name     = each.key
+  manifest = each.value
+  nodes    = { for name in keys(var.nodes) : name => local.hosts[name] }
+  workers  = { for name in keys(var.workers) : name => local.hosts[name] }
+
+  depends_on = [kubeadm_cluster.this]
+}

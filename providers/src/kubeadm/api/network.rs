@@ -1,0 +1,279 @@
+//! What shows whether the pod network of a new cluster works: its nodes, and the pods of CoreDNS.
+
+use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::world::{Connection, Query, Reply, WorldError};
+use quorate_transport::error;
+use quorate_transport::services::Caller;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value as Json, json};
+
+use super::client::{self, ApiRoute, Client, get_own};
+use super::drain::cordon::{Ready, Scheduling};
+use super::request::NodeRequest;
+use super::response::{elements, object_in, why_unusable};
+use super::{drain, paging};
+use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
+use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF, MANIFEST};
+use crate::kubelet::failure_log::plain;
+
+/// A kubelet may read this object, but no pod of another node. (Kubernetes, `NodeRules`)
+const DNS_ENDPOINTS: &str = "/api/v1/namespaces/kube-system/endpoints/kube-dns";
+const DNS_PORT: u16 = 53;
+/// The taint that a node keeps for a moment after it has become ready.
+const NOT_READY_TAINT: &str = "node.kubernetes.io/not-ready";
+/// The reasons for which the kubelet lets a container wait while nothing is wrong.
+const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// A node.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NetworkNode {
+    /// Its name.
+    pub name: String,
+    /// Why it is not ready, unless it is.
+    pub why_not_ready: Option<String>,
+    /// True if CoreDNS could be scheduled on it.
+    takes_dns: bool,
+}
+
+impl NetworkNode {
+    /// Reads an object of the API.
+    pub fn of(node: &Json) -> NetworkNode {
+        let Scheduling { ready, cordon, taints } = Scheduling::of(node);
+        let is_tainted = elements(&node["spec"]["taints"]).any(|it| it["key"] == NOT_READY_TAINT);
+        let why_not_ready = match ready {
+            Ready::True if is_tainted => Some(format!("it still has the taint {NOT_READY_TAINT}")),
+            Ready::True => None,
+            Ready::False | Ready::Unknown => Some(text(&condition(node, "Ready")["message"])),
+        };
+        // (kubeadm, cmd/kubeadm/app/phases/addons/dns/manifests.go)
+        let is_tolerated = |key: &String| key == CONTROL_PLANE_TAINT || key == "CriticalAddonsOnly";
+        let takes_dns =
+            why_not_ready.is_none() && cordon.is_none() && taints.iter().all(is_tolerated);
+        NetworkNode { name: text(&node["metadata"]["name"]), why_not_ready, takes_dns }
+    }
+}
+
+/// A pod of CoreDNS, or of a DaemonSet on the hosts' network, as those of a CNI and kube-proxy are.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct NetworkPod {
+    /// Its namespace.
+    pub namespace: String,
+    /// Its name.
+    pub name: String,
+    /// Its UID.
+    pub uid: String,
+    /// `None` until it is scheduled.
+    pub node: Option<String>,
+    /// True for CoreDNS.
+    pub is_dns: bool,
+    /// True if it passes its readiness probes.
+    pub is_ready: bool,
+    /// Why it cannot start, if the API says so.
+    pub failure: Option<String>,
+}
+
+impl NetworkPod {
+    /// Reads an object of the API. Returns `None` for other pods, and for those that are ending.
+    pub fn of(pod: &Json) -> Option<NetworkPod> {
+        let metadata = &pod["metadata"];
+        let is_dns =
+            metadata["namespace"] == "kube-system" && metadata["labels"]["k8s-app"] == "kube-dns";
+        let is_daemon = elements(&metadata["ownerReferences"]).any(|it| it["kind"] == "DaemonSet");
+        let serves_network = is_dns || (is_daemon && pod["spec"]["hostNetwork"] == true);
+        if !serves_network || !metadata["deletionTimestamp"].is_null() {
+            return None;
+        }
+        Some(NetworkPod {
+            namespace: text(&metadata["namespace"]),
+            name: text(&metadata["name"]),
+            uid: text(&metadata["uid"]),
+            node: pod["spec"]["nodeName"].as_str().map(plain),
+            is_dns,
+            is_ready: condition(pod, "Ready")["status"] == "True",
+            failure: failure_of(pod),
+        })
+    }
+}
+
+fn failure_of(pod: &Json) -> Option<String> {
+    let lists = ["initContainerStatuses", "containerStatuses"];
+    let mut containers = lists.into_iter().flat_map(|list| elements(&pod["status"][list]));
+    containers.find_map(|container| {
+        let waiting = &container["state"]["waiting"];
+        let reason = waiting["reason"].as_str().filter(|reason| !STARTING.contains(reason))?;
+        Some(format!("{} (\"{}\")", plain(reason), text(&waiting["message"])))
+    })
+}
+
+fn condition<'o>(object: &'o Json, kind: &str) -> &'o Json {
+    let mut conditions = elements(&object["status"]["conditions"]);
+    conditions.find(|condition| condition["type"] == kind).unwrap_or(&Json::Null)
+}
+
+fn text(field: &Json) -> String {
+    plain(field.as_str().unwrap_or_default())
+}
+
+/// What the API says about the pod network.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Network {
+    /// All nodes.
+    pub nodes: Vec<NetworkNode>,
+    /// The pods that belong to it.
+    pub pods: Vec<NetworkPod>,
+}
+
+impl Network {
+    async fn read(caller: &Caller) -> Result<Network, String> {
+        let files = [MANIFEST.to_owned(), ADMIN_CONF.to_owned()];
+        let caller = &caller.with_files(&files).await.map_err(|error| error.detail)?;
+        let (nodes, pods) = tokio::try_join!(
+            paging::list(|path| get_own(caller, path), "/api/v1/nodes", None, NetworkNode::of),
+            paging::list(|path| get_own(caller, path), "/api/v1/pods", None, NetworkPod::of),
+        )?;
+        Ok(Network { nodes, pods: pods.into_iter().flatten().collect() })
+    }
+
+    /// Returns the pods of CoreDNS. There are none if its add-on is skipped.
+    pub fn dns_pods(&self) -> impl Iterator<Item = &NetworkPod> {
+        self.pods.iter().filter(|pod| pod.is_dns)
+    }
+
+    /// Returns a pod of CoreDNS, if all share a node and another node could take one.
+    ///
+    /// Both start on the first node that is ready, and Kubernetes never moves a pod. The Deployment
+    /// prefers separate nodes, so the replacement of an evicted one goes elsewhere.
+    pub fn crowded_dns_pod(&self) -> Option<&NetworkPod> {
+        let pods: Vec<&NetworkPod> = self.dns_pods().collect();
+        let [first, .., last] = pods[..] else { return None };
+        let shared = first.node.as_ref()?;
+        let has_room = self.nodes.iter().any(|node| node.takes_dns && node.name != *shared);
+        (has_room && pods.iter().all(|pod| pod.node == first.node)).then_some(last)
+    }
+}
+
+/// The result of connecting from a node to a pod of CoreDNS on another one.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) enum Crossing {
+    Works,
+    /// With the name of the other node.
+    Fails(String),
+    /// No other node has a pod that serves.
+    NoTarget,
+    /// The join of the host has failed.
+    NoNode,
+}
+
+/// A query whose reply [`drain::decode`] reads.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum NetworkQuery {
+    /// The [`Network`].
+    State,
+    /// The [`Crossing`] of the node with this name, which is the queried host.
+    CrossFrom(String),
+}
+
+impl NodeRequest for NetworkQuery {
+    const NAME: &str = "Network";
+}
+
+impl NetworkQuery {
+    pub async fn answer(&self, caller: &Caller) -> Reply {
+        let result = match self {
+            NetworkQuery::State => json!(Network::read(caller).await),
+            NetworkQuery::CrossFrom(name) => json!(cross(caller, name).await),
+        };
+        Reply::Message(result.to_string().as_bytes().into())
+    }
+}
+
+async fn cross(caller: &Caller, own_name: &str) -> Result<Crossing, String> {
+    if !caller.exists(KUBELET_CONF).await.map_err(|error| error.detail)? {
+        return Ok(Crossing::NoNode);
+    }
+    let route = ApiRoute::Kubeconfig(KUBELET_CONF.to_owned());
+    let query = client::get(&caller.host, route, DNS_ENDPOINTS).query;
+    let endpoints = match caller.answer(&query).await.map_err(|error| error.detail)? {
+        Reply::Http { status: 404, .. } => return Ok(Crossing::NoTarget),
+        reply => object_in(&reply).ok_or_else(|| why_unusable(&reply))?,
+    };
+    let mut addresses = elements(&endpoints["subsets"]).flat_map(|it| elements(&it["addresses"]));
+    let Some(target) = addresses.find(|address| address["nodeName"] != own_name) else {
+        return Ok(Crossing::NoTarget);
+    };
+    let connect = Query::Connections { to: vec![(text(&target["ip"]), DNS_PORT)] };
+    let mut replies =
+        caller.batcher.clone().ask(vec![connect]).await.map_err(|error| error.detail)?;
+    let Some(Ok(Reply::Connections(attempts))) = replies.pop() else {
+        return Err("it cannot try a connection".to_owned());
+    };
+    match attempts.first() {
+        Some(Connection::Open) => Ok(Crossing::Works),
+        Some(Connection::Failed(_) | Connection::Refused) => {
+            Ok(Crossing::Fails(text(&target["nodeName"])))
+        }
+        _ => Err("it cannot try a connection, which needs bash".to_owned()),
+    }
+}
+
+/// Evicts the [`Network::crowded_dns_pod`], if there is one.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct SpreadDns {}
+
+impl NodeRequest for SpreadDns {
+    const NAME: &str = "SpreadDns";
+}
+
+impl SpreadDns {
+    pub async fn run(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        evict_crowded_pod(caller).await.map(|()| Reply::Done).map_err(|why| {
+            let detail = format!("Both pods of CoreDNS may still share a node: {why}.");
+            let help = help!("To try again, run: {}", Quorate::Apply.scope(Scope::AsWritten));
+            error::world("Cannot spread CoreDNS", detail, help)
+        })
+    }
+}
+
+async fn evict_crowded_pod(caller: &Caller) -> Result<(), String> {
+    let network = Network::read(caller).await?;
+    let Some(pod) = network.crowded_dns_pod() else { return Ok(()) };
+    let client = Client::of(caller).await.map_err(|error| error.detail)??;
+    drain::evict(&client, &pod.namespace, &pod.name, &pod.uid).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dns_pod_is_evicted_only_if_another_node_takes_it() {
+        let node = |name: &str, spec: Json| {
+            let status = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
+            NetworkNode::of(
+                &json!({ "metadata": { "name": name }, "spec": spec, "status": status }),
+            )
+        };
+        let pod = |node: &str| {
+            let metadata =
+                json!({ "namespace": "kube-system", "labels": { "k8s-app": "kube-dns" } });
+            NetworkPod::of(&json!({ "metadata": metadata, "spec": { "nodeName": node } })).unwrap()
+        };
+        let tainted = |key: &str| json!({ "taints": [{ "key": key, "effect": "NoSchedule" }] });
+        for (placement, other_node, is_evicted) in [
+            (&["a", "a"][..], json!({}), true),
+            (&["a", "a"], tainted(CONTROL_PLANE_TAINT), true),
+            (&["a", "a"], tainted("gpu"), false),
+            (&["a", "a"], json!({ "unschedulable": true }), false),
+            (&["a", "b"], json!({}), false),
+            (&["a"], json!({}), false),
+        ] {
+            let nodes = vec![node("a", json!({})), node("b", other_node.clone())];
+            let network = Network { nodes, pods: placement.iter().copied().map(pod).collect() };
+            assert_eq!(
+                network.crowded_dns_pod().is_some(),
+                is_evicted,
+                "{placement:?} {other_node}"
+            );
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The last steps of a first apply: they prove that the pod network works, and that DNS survives the
+//! loss of a node.
+//!
+//! A ready node shows only that a CNI has written its configuration. A firewall between the nodes
+//! shows only in a connection to a pod on another node, and CoreDNS is the pod that a cluster has.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::provider::WaitStatus;
+use quorate_engine::world::{Ask, Host, Op, Reply, Step};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use crate::kube_formats::manifest::Object;
+use crate::kubeadm::api::drain::decode;
+use crate::kubeadm::api::network::{Crossing, Network, NetworkPod, NetworkQuery, SpreadDns};
+use crate::kubeadm::api::request;
+
+/// Each node first pulls the images of the CNI.
+const START_LIMIT: Duration = Duration::from_secs(300);
+const TRAFFIC_LIMIT: Duration = Duration::from_secs(60);
+
+#[derive(Serialize, Deserialize)]
+struct NetworkWait {
+    stage: Stage,
+    /// The names of the declared nodes whose hosts respond. Any other node may be off.
+    nodes: Vec<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+enum Stage {
+    NodesAreReady,
+    DnsIsReady,
+    /// The first reply is followed by a [`Crossing`] for each node.
+    TrafficCrosses {
+        is_flannel: bool,
+    },
+}
+
+/// Returns the steps for a cluster with these `nodes`, whose CNI has these `objects`.
+pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Object]) -> Vec<Step> {
+    let wait = |stage, what: &str, more: Vec<Ask>, limit| {
+        let wait = Op::Await {
+            condition: json!(NetworkWait { stage, nodes: nodes.keys().cloned().collect() }),
+            what: what.to_owned(),
+            asks: [vec![request::ask(via, &NetworkQuery::State)], more].concat(),
+            progress: Vec::new(),
+            limit,
+            retry: None,
+        };
+        Step::on(via, wait)
+    };
+    let spread = "evict a CoreDNS pod if both share a node".to_owned();
+    let cross =
+        |(name, host): (&String, _)| request::ask(host, &NetworkQuery::CrossFrom(name.clone()));
+    let is_flannel =
+        objects.iter().flat_map(Object::images).any(|image| image.contains("/flannel:"));
+    vec![
+        wait(Stage::NodesAreReady, "all nodes are ready", Vec::new(), START_LIMIT),
+        Step::on(via, request::call(&SpreadDns {}, spread)),
+        wait(Stage::DnsIsReady, "CoreDNS is ready", Vec::new(), START_LIMIT),
+        wait(
+            Stage::TrafficCrosses { is_flannel },
+            "each node reaches a pod on another node",
+            nodes.iter().map(cross).collect(),
+            TRAFFIC_LIMIT,
+        ),
+    ]
+}
+
+/// Evaluates a wait of [`steps`]. Returns `None` for other steps.
+pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
+    let Op::Await { condition, .. } = &step.op else { return None };
+    let wait = NetworkWait::deserialize(condition).ok()?;
+    let network: Network = match decode(replies.first()) {
+        Ok(network) => network,
+        Err(why) => return Some(WaitStatus::Pending(format!("the API does not answer: {why}"))),
+    };
+    let status = match wait.stage {
+        Stage::NodesAreReady => wait.of_nodes(&network),
+        Stage::DnsIsReady => wait.of_dns(&network),
+        Stage::TrafficCrosses { is_flannel } => {
+            wait.of_traffic(&network, &replies[1..], is_flannel)
+        }
+    };
+    if status == WaitStatus::Met {
+        return Some(status);
+    }
+    // A pod that cannot start explains all the rest.
+    Some(wait.of_failing_pod(&network).unwrap_or(status))
+}
+
+impl NetworkWait {
+    /// Returns the pods that are not on a node which may be off.
+    fn pods<'n>(&self, network: &'n Network) -> impl Iterator<Item = &'n NetworkPod> {
+        let pods = network.pods.iter();
+        pods.filter(|pod| pod.node.as_ref().is_none_or(|node| self.nodes.contains(node)))
+    }
+
+    fn of_nodes(&self, network: &Network) -> WaitStatus {
+        for node in network.nodes.iter().filter(|node| self.nodes.contains(&node.name)) {
+            if let Some(why) = &node.why_not_ready {
+                let why = format!("{} is not ready (\"{why}\")", node.name);
+                return advised(
+                    WaitStatus::Pending(why),
+                    "See `kubectl get pods --all-namespaces`.",
+                );
+            }
+        }
+        // Until then, nobody can tell whether they share a node.
+        match network.dns_pods().find(|pod| pod.node.is_none()) {
+            Some(pod) => pending(pod, "is not scheduled"),
+            None => WaitStatus::Met,
+        }
+    }
+
+    fn of_dns(&self, network: &Network) -> WaitStatus {
+        match self.pods(network).find(|pod| pod.is_dns && !pod.is_ready) {
+            Some(pod) => pending(pod, "is not ready"),
+            None => WaitStatus::Met,
+        }
+    }
+
+    fn of_traffic(&self, network: &Network, crossings: &[Reply], is_flannel: bool) -> WaitStatus {
+        let mut failures = Vec::new();
+        for (name, reply) in self.nodes.iter().zip(crossings) {
+            let has_target =
+                self.pods(network).any(|pod| pod.is_dns && pod.node.as_ref() != Some(name));
+            match decode(Some(reply)) {
+                Ok(Crossing::Works | Crossing::NoNode) => {}
+                Ok(Crossing::NoTarget) if !has_target => {}
+                Ok(Crossing::NoTarget) => {
+                    return WaitStatus::Pending("the Service kube-dns lacks a pod".to_owned());
+                }
+                Ok(Crossing::Fails(other)) => failures.push(format!("from {name} to {other}")),
+                Err(why) => return WaitStatus::Pending(format!("{name} was not tested: {why}")),
+            }
+        }
+        if failures.is_empty() {
+            return WaitStatus::Met;
+        }
+        let why = format!("no connection to CoreDNS works {}", failures.join(", or "));
+        let advice = if is_flannel {
+            "Flannel needs UDP port 8472 between all nodes. Open it to them, and to nobody else, in \
+             the hosts' firewall and in any on the network: see docs/requirements.md."
+        } else {
+            "Open the ports that your CNI needs between all nodes, in the hosts' firewall and in \
+             any on the network."
+        };
+        advised(WaitStatus::Pending(why), advice)
+    }
+
+    fn of_failing_pod(&self, network: &Network) -> Option<WaitStatus> {
+        let failing = self.pods(network).filter_map(|pod| Some((pod, pod.failure.as_ref()?)));
+        // CoreDNS needs the others.
+        let (pod, failure) = failing.min_by_key(|(pod, _)| pod.is_dns)?;
+        let why = format!("{} cannot start: {failure}", described(pod));
+        Some(advised(WaitStatus::Failing(why), &how_to_inspect(pod)))
+    }
+}
+
+fn pending(pod: &NetworkPod, state: &str) -> WaitStatus {
+    advised(WaitStatus::Pending(format!("{} {state}", described(pod))), &how_to_inspect(pod))
+}
+
+fn described(pod: &NetworkPod) -> String {
+    let place = pod.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
+    format!("the pod {}/{}{place}", pod.namespace, pod.name)
+}
+
+fn how_to_inspect(NetworkPod { namespace, name, .. }: &NetworkPod) -> String {
+    format!("See `kubectl -n {namespace} describe pod {name}`, and the logs of that pod.")
+}
+
+fn advised(status: WaitStatus, advice: &str) -> WaitStatus {
+    let help = help!(
+        "The control plane runs, and `{}` gives you access to it. {advice}\nTo check again, run: {}",
+        Quorate::KubernetesKubeconfig.with("~/.kube/config"),
+        Quorate::Apply.scope(Scope::AsWritten)
+    );
+    WaitStatus::Advised(Box::new(status), help)
+}

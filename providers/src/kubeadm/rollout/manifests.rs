@@ -1,0 +1,71 @@
+//! Puts the manifests last in a plan, and says what they leave behind.
+
+use std::collections::BTreeMap;
+
+use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::Job;
+use quorate_engine::provider::machines::{ObjectChange, Prerequisite};
+
+use super::{RolloutPlanner, kind};
+use crate::kubeadm::resource::manifest::{CNI, KIND, name_of, objects_of};
+use crate::kubeadm::status::Kubernetes;
+
+impl RolloutPlanner<'_> {
+    pub(super) fn order_manifests(&mut self) {
+        let (mut manifests, others): (Vec<_>, Vec<_>) =
+            self.plan.objects.iter().partition(|object| kind(object) == KIND);
+        if manifests.iter().all(|manifest| manifest.apply.is_none() && manifest.after.is_some()) {
+            return;
+        }
+        // The pods of the others need a network, and a webhook without pods can reject the CNI's.
+        manifests.sort_by_key(|manifest| manifest.after.and_then(name_of).as_deref() != Some(CNI));
+        let mut earlier: Vec<Job> = others.into_iter().flat_map(jobs_with_steps).collect();
+        for job in manifests.iter().copied().flat_map(jobs_with_steps) {
+            let needed = earlier.iter().map(|&needs| Prerequisite { job, needs });
+            self.result.prerequisites.extend(needed);
+            earlier = vec![job];
+        }
+        self.compare_objects(&manifests);
+    }
+
+    /// Refuses an object that two manifests declare, and names those that none declares any more.
+    fn compare_objects(&mut self, manifests: &[&ObjectChange<'_>]) {
+        let mut declared = BTreeMap::new();
+        for manifest in manifests {
+            let Some(after) = manifest.after else { continue };
+            let name = name_of(after).unwrap_or_default();
+            for object in objects_of(after) {
+                let key = (&manifest.addr.module, object.id.key());
+                if let Some(other) = declared.insert(key, name.clone()) {
+                    let detail =
+                        format!("The manifests {other} and {name} both have {}.", object.id);
+                    let error = Diagnostic::error("Object is declared twice", detail);
+                    self.result.errors.push(error.help("Remove it from one of them."));
+                }
+            }
+        }
+        for manifest in manifests {
+            let module = &manifest.addr.module;
+            if !self.existing.cluster_remains(&Kubernetes::name_of(module)) {
+                continue;
+            }
+            let mut dropped = manifest.before.map(objects_of).unwrap_or_default();
+            dropped.retain(|object| !declared.contains_key(&(module, object.id.key())));
+            if dropped.is_empty() {
+                continue;
+            }
+            let rows: String =
+                dropped.iter().map(|object| format!("\n  - {}", object.id)).collect();
+            let detail = format!("No manifest has these any more, and Quorate deletes none:{rows}");
+            let help = "If nothing needs them, remove them with `kubectl delete` after the apply.";
+            self.result
+                .warnings
+                .push(Diagnostic::warning("Objects stay behind", detail).help(help));
+        }
+    }
+}
+
+fn jobs_with_steps(object: &ObjectChange<'_>) -> impl Iterator<Item = Job> + use<> {
+    let apply = object.apply.filter(|(_, planned)| !planned.steps.is_empty());
+    apply.map(|(job, _)| job).into_iter().chain(object.destroy.map(|(job, _)| job))
+}

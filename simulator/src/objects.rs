@@ -1,0 +1,88 @@
+//! Simulates the objects of manifests, and the pods of CoreDNS.
+
+use std::collections::BTreeMap;
+
+use quorate_providers::kubeadm::api::network::{Network, NetworkNode, NetworkPod};
+use quorate_providers::kubeadm::api::objects::ApplyObject;
+use serde_json::{Value as Json, json};
+
+use super::{Inner, Simulation};
+
+/// The kinds of every API version. Those with `true` have namespaces.
+const KINDS: [(&str, bool); 6] = [
+    ("ClusterRole", false),
+    ("ClusterRoleBinding", false),
+    ("ConfigMap", true),
+    ("DaemonSet", true),
+    ("Namespace", false),
+    ("ServiceAccount", true),
+];
+
+/// What the API has besides nodes and the workload.
+#[derive(Clone, Default)]
+pub struct Objects {
+    /// The applied objects, by kind and name, such as `Namespace/kube-flannel`.
+    pub applied: BTreeMap<String, Json>,
+    /// The node of each pod of CoreDNS.
+    pub dns_nodes: Vec<String>,
+    /// Further pods of the whole cluster.
+    pub system_pods: Vec<Json>,
+    /// True if a firewall drops the packets between pods on different nodes.
+    pub is_overlay_blocked: bool,
+}
+
+impl Simulation {
+    /// Reads or changes these objects.
+    pub fn objects<T>(&self, access: impl FnOnce(&mut Objects) -> T) -> T {
+        access(&mut self.inner().kubernetes.objects)
+    }
+}
+
+impl Objects {
+    pub(super) fn kinds() -> Json {
+        let resource =
+            |(kind, namespaced)| json!({ "name": kind, "kind": kind, "namespaced": namespaced });
+        json!({ "resources": KINDS.map(resource) })
+    }
+
+    /// Rejects an object of an unknown kind.
+    pub(super) fn apply(&mut self, request: &ApplyObject) -> Result<(), String> {
+        let id = &request.0.id;
+        if KINDS.iter().all(|(kind, _)| *kind != id.kind) {
+            return Err(format!("the API server has no kind {}", id.kind));
+        }
+        self.applied.insert(format!("{}/{}", id.kind, id.name), request.annotated());
+        Ok(())
+    }
+
+    pub(super) fn pods(&self) -> Vec<Json> {
+        let dns_pod = |(number, node)| {
+            let name = format!("coredns-{number}");
+            json!({
+                "metadata": { "namespace": "kube-system", "name": name, "labels": { "k8s-app": "kube-dns" } },
+                "spec": { "nodeName": node },
+                "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+            })
+        };
+        self.dns_nodes.iter().enumerate().map(dns_pod).chain(self.system_pods.clone()).collect()
+    }
+
+    pub(super) fn dns_endpoints(&self) -> Json {
+        let address = |node| json!({ "ip": "10.244.0.2", "nodeName": node });
+        json!({ "subsets": [{ "addresses": Vec::from_iter(self.dns_nodes.iter().map(address)) }] })
+    }
+}
+
+impl Inner {
+    /// Moves the pod that the real client would evict.
+    pub(super) fn spread_dns(&mut self) {
+        let nodes = self.node_objects().iter().map(NetworkNode::of).collect();
+        let objects = &mut self.kubernetes.objects;
+        let network =
+            Network { nodes, pods: objects.pods().iter().filter_map(NetworkPod::of).collect() };
+        let Some(crowded) = network.crowded_dns_pod() else { return };
+        let other = network.nodes.iter().find(|node| Some(&node.name) != crowded.node.as_ref());
+        objects.dns_nodes.pop();
+        objects.dns_nodes.extend(other.map(|node| node.name.clone()));
+    }
+}

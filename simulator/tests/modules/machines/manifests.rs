@@ -1,0 +1,150 @@
+//! The manifests of the README's cluster, and the checks that end its first apply.
+
+use quorate_engine::scope::PlanOptions;
+use serde_json::json;
+
+use super::shared::config;
+use super::{Cluster, NONE, assert_fails};
+use crate::text;
+
+const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
+const DAEMON_SET: &str = "DaemonSet/kube-flannel-ds";
+
+/// Returns the configuration with a second manifest, which has one object of this kind.
+fn with_object(names: &[&str], kind: &str) -> String {
+    let manifest = format!("{{apiVersion: v1, kind: {kind}, metadata: {{name: a}}}}");
+    config(names)
+        .replace("cni = local.flannel", &format!("cni = local.flannel, more = {manifest:?}"))
+}
+
+impl Cluster {
+    async fn applied_objects(&self, hcl: &str) -> Vec<String> {
+        let mut steps = self.bench.plan(hcl).await.steps;
+        steps.retain(|step| step.contains("apply "));
+        steps
+    }
+
+    async fn warnings(&self, hcl: &str) -> Result<String, String> {
+        let (planned, _) = self.bench.attempt(hcl, PlanOptions::default(), false).await?;
+        Ok(text(&planned.diagnostics))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_apply_spreads_dns_and_names_what_keeps_the_network_from_working() {
+    let cluster = Cluster::empty();
+    let hcl = config(&THREE);
+    cluster.simulation.kubernetes(|kubernetes| {
+        kubernetes.lacks_cni = true;
+        kubernetes.unreachable_registries = vec!["ghcr.io"];
+    });
+    assert!(cluster.warnings(&hcl).await.unwrap().contains("cp0 cannot connect to ghcr.io"));
+    let waiting = json!({ "reason": "ImagePullBackOff", "message": "ghcr.io does not answer" });
+    cluster.simulation.objects(|objects| {
+        objects.dns_nodes = vec!["cp0".to_owned(); 2];
+        objects.is_overlay_blocked = true;
+        objects.system_pods.push(json!({
+            "metadata": { "namespace": "kube-flannel", "name": "x", "ownerReferences": [{ "kind": "DaemonSet" }] },
+            "spec": { "nodeName": "cp1", "hostNetwork": true },
+            "status": { "initContainerStatuses": [{ "state": { "waiting": waiting } }] },
+        }));
+    });
+    assert_fails(cluster.apply(&hcl).await, &["kube-flannel/x on cp1", "ImagePullBackOff"]);
+
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.lacks_cni = false);
+    cluster.simulation.objects(|objects| objects.system_pods.clear());
+    assert_fails(cluster.apply(&hcl).await, &["from cp0 to cp1", "UDP port 8472"]);
+
+    cluster.simulation.objects(|objects| objects.is_overlay_blocked = false);
+    cluster.apply(&hcl).await.unwrap();
+    assert_eq!(cluster.simulation.objects(|objects| objects.dns_nodes.clone()), ["cp0", "cp1"]);
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_apply_with_a_machine_that_is_off_does_not_wait_for_it() {
+    let cluster = Cluster::empty();
+    cluster.power_off("cp4");
+    cluster.apply(&super::api_proxy::with_nodes(&["cp0"])).await.unwrap();
+    assert!(cluster.simulation.objects(|objects| objects.applied.contains_key(DAEMON_SET)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_decides_which_objects_are_applied() {
+    let cluster = Cluster::shared().await;
+    let hcl = config(&THREE);
+    let commented = hcl.replace("# By default, Flannel", "# Flannel");
+    assert_eq!(cluster.applied_objects(&commented).await, NONE);
+    let upgraded =
+        cluster.applied_objects(&hcl.replace("flannel:v0.28.11", "flannel:v0.29.0")).await;
+    assert!(matches!(&upgraded[..], [only] if only.contains("DaemonSet")), "{upgraded:?}");
+
+    // A restore has brought back older data.
+    cluster.simulation.objects(|objects| {
+        objects.applied.remove("ClusterRole/flannel").unwrap();
+        objects.applied.get_mut(DAEMON_SET).unwrap()["metadata"]["annotations"]["quorate/sha256"] =
+            "old".into();
+    });
+    assert_eq!(cluster.applied_objects(&hcl).await.len(), 2);
+    cluster.apply(&hcl).await.unwrap();
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn object_without_the_annotation_is_never_changed() {
+    let cluster = Cluster::shared().await;
+    let hcl = config(&THREE);
+    cluster.simulation.objects(|objects| objects.applied.insert(DAEMON_SET.to_owned(), json!({})));
+    assert!(cluster.warnings(&hcl).await.unwrap().contains("exists without the annotation"));
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+    let upgraded = hcl.replace("flannel:v0.28.11", "flannel:v0.29.0");
+    assert_fails(
+        cluster.warnings(&upgraded).await,
+        &["kube-flannel-ds", "--field-manager=quorate"],
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_manifest_leaves_its_objects_and_says_so() {
+    let cluster = Cluster::shared().await;
+    let without = config(&THREE).replace("cni = local.flannel", "");
+    let warnings = cluster.warnings(&without).await.unwrap();
+    assert!(warnings.contains("- DaemonSet kube-flannel/kube-flannel-ds"), "{warnings}");
+    cluster.apply(&without).await.unwrap();
+    assert_eq!(cluster.simulation.objects(|objects| objects.applied.len()), 6);
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_manifest_holds_up_no_replacement_and_no_restore() {
+    let cluster = Cluster::shared().await;
+    let replaced = ["cp1", "cp2", "cp3"];
+    let hcl = with_object(&replaced, "Typo");
+    assert_fails(cluster.apply(&hcl).await, &["has no kind Typo"]);
+    assert_eq!(cluster.simulation.node_names(), replaced);
+    assert_eq!(cluster.bench.plan(&hcl).await.changes.len(), 1);
+
+    for name in replaced {
+        cluster.reinstall(name);
+    }
+    cluster.rebuild_shared(&hcl, &[]).await.unwrap();
+    cluster.apply(&with_object(&replaced, "Namespace")).await.unwrap();
+    assert!(cluster.simulation.objects(|objects| objects.applied.contains_key("Namespace/a")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn mistakes_are_refused_before_any_host_changes() {
+    let cluster = Cluster::empty();
+    let hcl = config(&["cp0"]);
+    let twice = hcl.replace("cni = local.flannel", "cni = local.flannel, copy = local.flannel");
+    let with_user = "workers = { w0 = \"root@10.0.0.9\" }\nencryption_keys";
+    for (hcl, expected) in [
+        (with_object(&["cp0"], "Secret"), "Secret a would be in plaintext"),
+        (hcl.replace("kind: Namespace", "kind: [Namespace"), "of the manifest is:"),
+        (twice, "cni and copy both have Namespace kube-flannel"),
+        (hcl.replace("audit-log-maxage ", "\"--oidc-issuer-url\" "), "Remove the leading dashes"),
+        (hcl.replace("{ tlsCipherSuites", "{ maxPod = 200, tlsCipherSuites"), "maxPods"),
+        (hcl.replace("encryption_keys", with_user), "set host_user"),
+    ] {
+        assert_fails(cluster.warnings(&hcl).await, &[expected]);
+    }
+}
