@@ -66,8 +66,8 @@ three_machines() {
   eval "$(tests/lab/lab env)"
   prepare() {
     tests/lab/machines up 3
-    tests/lab/machines operator "$quorate" init "${machines[@]}" "${machines[@]/#/-node=}" \
-      -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror="$(tests/lab/mirror)" \
+    tests/lab/machines operator "$quorate" init "${machines[@]/#/-node=}" \
+      -etcd-mirror="$(tests/lab/mirror)" \
       -kubernetes-version="$LAB_KUBERNETES" -kubernetes-mirror="$LAB_DIR/machines/mirror" \
       -runtime-mirror="$LAB_DIR/machines/mirror"
   }

@@ -13,7 +13,7 @@ registry() { # VERSION...
   mkdir "$home"
   touch "$home/withheld"
   openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry \
-    -addext subjectAltName=DNS:registry.k8s.io,DNS:lab.test \
+    -addext subjectAltName=DNS:registry.k8s.io,DNS:ghcr.io,DNS:registry-1.docker.io,DNS:lab.test \
     -keyout "$home/tls.key" -out "$home/tls.crt" 2> "$home/log"
   setsid nsenter --net="/run/netns/$SW" "$HERE/registry.py" "${archives[@]}" "$NET.1" 443 \
     --tls "$home"/tls.{crt,key} --withheld "$home/withheld" < /dev/null > "$home/log" 2>&1 &
@@ -21,7 +21,7 @@ registry() { # VERSION...
 }
 
 trust_registry() { # ROOT
-  echo "$NET.1 registry.k8s.io lab.test" >> "$1/etc/hosts"
+  echo "$NET.1 registry.k8s.io ghcr.io registry-1.docker.io lab.test" >> "$1/etc/hosts"
   install -m 644 "$DIR/registry/tls.crt" "$1/etc/ssl/certs/lab-registry.pem"
 }
 

@@ -58,6 +58,7 @@ class Api:
         user = kubeconfig["users"][0]["user"]
         self.endpoint = cluster["server"].removeprefix("https://")
         self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        self.tls.check_hostname = "tls-server-name" not in cluster
         authority = base64.b64decode(cluster["certificate-authority-data"])
         self.tls.load_verify_locations(cadata=authority.decode())
         with tempfile.NamedTemporaryFile(buffering=0) as identity:

@@ -19,7 +19,8 @@ pub(super) fn lab_inputs() -> &'static str {
 }
 
 /// Runs an `init` with nodes, and removes from its result what these procedures do by hand: the
-/// preparation, the binaries, the encryption and the settings. `SharedCluster` keeps all of that.
+/// preparation, the binaries, the encryption, the CNI and the settings. `SharedCluster` keeps all
+/// of that.
 pub(super) fn init_for_prepared_nodes(
     reader: &mut Reader,
     init: impl FnOnce(&mut Reader) -> String,
@@ -35,6 +36,7 @@ pub(super) fn init_for_prepared_nodes(
         "kubernetes_version",
         "kubernetes_mirror",
         "encryption_keys",
+        "manifests",
         "files",
         "kubelet_configuration",
         "cluster_configuration",

@@ -25,6 +25,7 @@ mod kubernetes;
 mod layout_kubernetes;
 mod lost_kubernetes;
 mod page;
+mod proxied_kubernetes;
 mod reader;
 mod readme_kubernetes;
 mod reconfigured_kubernetes;

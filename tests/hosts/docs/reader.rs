@@ -179,7 +179,7 @@ impl Reader {
             }
         });
         // Only an `init` that is given members downloads etcd. Static pods use an image instead.
-        let init = Regex::new(r"quorate init (\S+=)").unwrap();
+        let init = Regex::new(r"quorate init (\S+=|-node )").unwrap();
         match self.hosts {
             Hosts::Bare => {
                 let mirrored = format!("quorate init -etcd-mirror={} $1", lab::mirror());

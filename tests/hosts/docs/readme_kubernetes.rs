@@ -82,12 +82,17 @@ fn replace_a_lost_machine(cluster: &mut SharedCluster) {
     cluster.reinstall(&["h5"]);
     cut_power();
     cluster.balance(&HOSTS);
+    let proxy = lab::on("h2", "systemctl show --value -p MainPID quorate-api-proxy");
     judge::keeps_serving(|| {
         cluster.reader.run(r#"sed -i 's/cp0 = "10.77.0.11"/cp3 = "10.77.0.15"/' main.hcl"#);
         let apply = "quorate plan -out replacement.plan; quorate apply replacement.plan";
         println!("{}", cluster.reader.run(apply));
     });
     assert_eq!(judge::kubectl("get nodes -o name"), "node/cp1\nnode/cp2\nnode/cp3\n");
+    let servers = lab::on("h2", "grep '^  server' /run/quorate-api-proxy/haproxy.cfg");
+    assert!(servers.contains("10.77.0.15") && !servers.contains("10.77.0.11"), "{servers}");
+    assert_eq!(lab::on("h2", "systemctl show --value -p MainPID quorate-api-proxy"), proxy);
+    cluster.reader.run("kubectl config use-context cp1; kubectl get nodes");
     assert_canary_is_readable(&HOSTS);
     cluster.reader.assert_converged(&REPLACED);
 }

@@ -3,6 +3,7 @@
 //! h1 to h3 start as fresh machines, and become both members and nodes. h4 is the optional worker,
 //! and h5 a spare machine that is off.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
@@ -130,7 +131,7 @@ impl SharedCluster {
     }
 
     fn init(&self, layout: &Layout) {
-        let command = readme_init();
+        let [command, ..] = readme_commands();
         let worker = if layout.has_worker { "-worker worker0=root@10.0.0.20" } else { "" };
         self.reader.run(&self.reader.substitute(&format!(
             "{} {worker} {}",
@@ -164,30 +165,41 @@ impl SharedCluster {
 
     fn first_apply(&self) {
         let is_resumed = self.workspace.work().join("quorate.state.json").exists();
-        let output = self.reader.run("quorate apply");
+        let [_, apply, ..] = readme_commands();
+        let output = self.reader.run(apply);
         println!("{output}");
         let (_, last_lines) = output.rsplit_once("Apply complete").unwrap();
         assert_contains(last_lines, "3 of 3 API servers ready");
         if !is_resumed {
             assert_contains(last_lines, "quorate kubernetes kubeconfig");
-            assert_contains(last_lines, "kubectl apply");
+            assert!(last_lines.lines().count() <= 14, "{last_lines}");
         }
+        assert!(!last_lines.contains(" 0 of "), "{last_lines}");
     }
 
     fn deploy(&self) {
-        self.reader.run(
-            "rm -f ~/.kube/config; quorate kubernetes kubeconfig ~/.kube/config
-             quorate etcdctl put first written",
-        );
+        let [.., kubeconfig, deployment] = readme_commands();
+        self.reader.run(&format!("rm -f ~/.kube/config; {kubeconfig}"));
+        // The judge would wait for these, and spread the pods itself.
+        let dns = "kubectl -n kube-system get pods -l k8s-app=kube-dns -o jsonpath={..nodeName}";
+        let placed = self.reader.run(dns);
+        assert!(BTreeSet::from_iter(placed.split_whitespace()).len() >= 2, "{placed}");
+        self.reader.run("kubectl wait nodes --all --for=condition=Ready --timeout=0");
+        self.reader.run(&format!(
+            "kubectl delete deployment web --ignore-not-found; {deployment}
+             kubectl rollout status deployment web --timeout=180s; kubectl delete deployment web
+             quorate etcdctl put first written"
+        ));
         script("machines", &["deploy", "h1"]);
         judge::assert_new_pod_works();
     }
 }
 
-/// Returns the README's first command.
-fn readme_init() -> &'static str {
+/// Returns the commands in the README's first block.
+fn readme_commands() -> [&'static str; 4] {
     let mut blocks = include_str!("../../../README.md").split("```");
-    blocks.find_map(|block| block.strip_prefix("sh\n")).unwrap()
+    let block = blocks.find_map(|block| block.strip_prefix("sh\n")).unwrap();
+    Vec::from_iter(block.lines()).try_into().unwrap()
 }
 
 /// Returns the options of `init` for this Kubernetes version from the mirror of the fresh machines.

@@ -32,7 +32,7 @@ fn cluster_comes_up_with_dnf_behind_a_proxy_after_its_obstacles_are_named() {
     let reader = SharedCluster::attach().reader;
 
     let output = reader.run(&format!(
-        "quorate init cp0=root@10.77.9.11 -node cp0=root@10.77.9.11 -worker w0=root@10.77.0.12 \
+        "quorate init -node cp0=root@10.77.9.11 -worker w0=root@10.77.0.12 \
          -control-plane-endpoint=10.77.0.1:6443 -etcd-mirror={} {}",
         lab::mirror(),
         release_options(&version)

@@ -25,6 +25,7 @@ fn configure() -> Workspace {
         format!("-etcd-mirror={}", lab::mirror()),
         format!("-kubernetes-version={}", lab::env("LAB_KUBERNETES")),
         format!("-kubernetes-mirror={}", directory.join("mirror").display()),
+        format!("-runtime-mirror={}", directory.join("mirror").display()),
     ];
     for number in 1..=3 {
         let machine = format!("h{number}=root@10.77.0.1{number}");
