@@ -62,4 +62,13 @@ pub(super) fn member_survives_kubeadm_reset(cluster: &mut SharedCluster) {
     lab::on("h3", "ip route replace default via 10.77.0.1; ip route del 10.0.0.0/8");
     lab::on("h3", "ip link del public");
     assert_eq!(addresses.trim(), "10.77.0.13 cp2");
+
+    // Its new Node object has another pod range, and Flannel's bridge has outlived the reset.
+    let range = judge::kubectl("get node cp2 -o jsonpath={.spec.podCIDR}");
+    let (network, _) = range.rsplit_once('.').unwrap();
+    crate::kubernetes::until("the pods on cp2 have addresses of its range", || {
+        let pods = "-n judge get pods --field-selector=spec.nodeName=cp2";
+        let addresses = judge::kubectl(&format!("{pods} -o jsonpath={{.items[*].status.podIP}}"));
+        addresses.split_whitespace().all(|address| address.starts_with(&format!("{network}.")))
+    });
 }

@@ -120,6 +120,15 @@ pub(crate) fn delete(via: &Host, name: &str) -> Step {
     command(via, &["kubectl", "--kubeconfig", ADMIN_CONF, "delete", &name, "--ignore-not-found"])
 }
 
+/// Follows the registration of a node, whose new Node object may have got another pod range.
+///
+/// Flannel's files and its bridge outlive `kubeadm reset` and a removal. Pods would keep getting
+/// addresses of the old range, look healthy, and be unreachable from all other nodes.
+pub(crate) fn follow_pod_range(host: &Host, name: &str) -> Step {
+    let what = "restart the pods that Flannel has given addresses of an earlier range";
+    steps::script(host, what, &[include_str!("pod_range.sh"), "pod-range", name], LIMIT)
+}
+
 /// Fills in the contents that the plan left unknown from `files`, by path.
 pub(crate) fn fill(
     steps: &mut [Step],

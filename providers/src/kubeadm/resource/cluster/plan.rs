@@ -346,6 +346,7 @@ impl ClusterCase<'_> {
             is_retry,
         };
         planned.steps.extend(init.steps());
+        planned.steps.push(node::follow_pod_range(host, name));
         if is_rebuild {
             // kubeadm has recorded the add-ons as disabled, because this run has skipped them.
             let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config"];

@@ -470,6 +470,7 @@ impl JoinAttrs {
         steps.push(node::enable_kubelet(host));
         let has_leftovers = is_retry || rejoin.is_some();
         steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], has_leftovers));
+        steps.push(node::follow_pod_range(host, &self.node_name));
         steps.push(files::remove(host, discovery::PATH));
         steps.push(files::remove(host, JOIN_CONFIG));
         if let Some(rejoin) = rejoin {

@@ -18,7 +18,7 @@ use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
 use crate::kubeadm::api::response::{object_in, why_unusable};
-use crate::kubeadm::commands::node::runs;
+use crate::kubeadm::commands::node::{self, runs};
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
@@ -72,6 +72,7 @@ impl Registered<'_> {
             startup::gate(host, NodeStop::kubelet()),
             unit::unit(host, KUBELET, UnitVerb::Restart),
             Step::on(host, wait),
+            node::follow_pod_range(host, name),
             Step::on(via, mark),
         ]);
         planned.notes.push(format!("register {name} again, which restarts its kubelet"));
