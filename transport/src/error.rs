@@ -177,13 +177,11 @@ fn diagnose(output: &str) -> (&'static str, &'static str) {
         ),
         ("invalid user", "No such user", "Create the user on the host first."),
         ("invalid group", "No such group", "Create the group on the host first."),
-        // It comes before the next entry, because a registry also says "not found".
         (
             "failed to pull image",
             "Step failed on a host",
             "Check that the registry has this image, and that the host can reach it.",
         ),
-        ("not found", "Step failed on a host", "A dependency of this step is not installed."),
     ];
     let known = table.iter().find(|(text, _, _)| output.contains(text));
     known.map_or(("Step failed on a host", ""), |(_, summary, help)| (summary, help))
