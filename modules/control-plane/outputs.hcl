@@ -5,7 +5,7 @@ output "ca_certificate_pem" {
 
 # A private registry may have only the tag that kubeadm lists (`PauseVersion` in its constants).
 locals {
-  minor_version = try(tonumber(split(".", var.kubernetes_version)[1]), 99)
+  minor_version = try(tonumber(split(".", local.version)[1]), 99)
   pause_tag     = local.minor_version < 31 ? "3.9" : local.minor_version < 34 ? "3.10" : local.minor_version < 36 ? "3.10.1" : "3.10.2"
   sandbox_image = "${try(coalesce(var.cluster_configuration.imageRepository), "registry.k8s.io")}/pause:${local.pause_tag}"
 }

@@ -1,9 +1,20 @@
 # Stages the declared release on every node. Nothing starts these files: the kubeadm resources copy
 # them to /usr/local/bin when a node is set up or has its turn.
 locals {
-  release_nodes = var.kubernetes_version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(var.kubernetes_version, "v") }
-  release_files = merge([
-    for node, version in local.release_nodes : { for name in keys(local.version_args) : "${node}/${version}/${name}" => { node = node, version = version, name = name } }
+  # During a soak period, the cluster keeps the emulated version. Only the control plane components
+  # run the new release.
+  version           = var.emulated_version == null ? var.kubernetes_version : var.emulated_version
+  emulating_version = var.emulated_version == null ? null : var.kubernetes_version
+
+  release_nodes   = local.version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(local.version, "v") }
+  emulating_nodes = local.emulating_version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(local.emulating_version, "v") }
+
+  staged_releases = merge(
+    { for node, version in local.release_nodes : "${node}/${version}" => { node = node, version = version, role = "node" } },
+    { for node, version in local.emulating_nodes : "${node}/${version}" => { node = node, version = version, role = "emulating" } },
+  )
+  staged_files = merge([
+    for key, release in local.staged_releases : { for name in keys(local.version_args) : "${key}/${name}" => merge(release, { name = name }) }
   ]...)
 
   version_args = {
@@ -31,21 +42,33 @@ data "kubernetes_release" "node" {
   mirror  = var.kubernetes_mirror
 }
 
+data "kubernetes_release" "emulating" {
+  for_each = local.emulating_nodes
+
+  version = each.value
+  arch    = coalesce(local.hosts[each.key].arch, "amd64")
+  mirror  = var.kubernetes_mirror
+}
+
+locals {
+  downloads = { node = data.kubernetes_release.node, emulating = data.kubernetes_release.emulating }
+}
+
 resource "host_directory" "staged" {
-  for_each = { for node, version in local.release_nodes : "${node}/${version}" => { node = node, version = version } }
+  for_each = local.staged_releases
 
   host = local.hosts[each.value.node]
   path = "/opt/kubernetes-v${each.value.version}"
 }
 
 resource "host_file" "staged" {
-  for_each = local.release_files
+  for_each = local.staged_files
 
   host   = local.hosts[each.value.node]
   path   = "${host_directory.staged["${each.value.node}/${each.value.version}"].path}/${each.value.name}"
   mode   = "0755"
-  source = "${data.kubernetes_release.node[each.value.node].directory}/${each.value.name}"
-  sha256 = data.kubernetes_release.node[each.value.node].checksums[each.value.name]
+  source = "${local.downloads[each.value.role][each.value.node].directory}/${each.value.name}"
+  sha256 = local.downloads[each.value.role][each.value.node].checksums[each.value.name]
 
   validate_args   = local.version_args[each.value.name]
   validate_output = each.value.name == "kubeadm" ? "v${each.value.version}" : null

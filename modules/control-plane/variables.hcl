@@ -105,6 +105,22 @@ variable "kubernetes_version" {
   }
 }
 
+variable "emulated_version" {
+  type        = string
+  default     = null
+  description = "The exact release that the cluster ran before, one minor version below kubernetes_version. While it is set, only the control plane components run the new release, and the upgrade can be rolled back. Remove it to complete the upgrade."
+
+  validation {
+    condition     = var.emulated_version == null ? true : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", var.emulated_version))
+    error_message = "emulated_version must be an exact release, such as 1.36.8."
+  }
+
+  validation {
+    condition     = var.emulated_version == null || var.kubernetes_version != null
+    error_message = "emulated_version requires kubernetes_version."
+  }
+}
+
 variable "kubernetes_mirror" {
   type        = string
   default     = null

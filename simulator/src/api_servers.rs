@@ -104,7 +104,7 @@ impl Inner {
         let reply = json!({
             "keys": { "pki": Json::from_iter(pki.map(|of| (of, world.text(of)))), "encryption": encryption },
             "settings": self.settings(host),
-            "manifest": manifest.filter(|text| !text.is_empty()).map(|text| format!("{text}\nkube-apiserver:v1.34.1")),
+            "manifest": manifest.filter(|text| !text.is_empty()).map(|text| format!("{text}\n# kube-apiserver:v1.34.1")),
             "is_node": file("kubelet.conf").is_some(),
             "is_initializing": file("quorate-init.yaml").is_some(),
         });
@@ -144,7 +144,7 @@ impl Inner {
                 trusted_cas: text(CA),
                 cert: text(CERTIFICATE),
                 keys: keys_on_disk(world),
-                is_broken: crashes(manifest, world),
+                is_broken: crashes(manifest, world) || self.cannot_read_objects(world),
                 expiry: match world.certificates("/etc/kubernetes/admin.conf") {
                     Reply::Value(pem) => pem.as_str().and_then(bundle::expiry),
                     _ => None,

@@ -1,7 +1,7 @@
 //! Simulates kubeadm 1.34: its phases, its ConfigMaps, and the programs that it configures.
 //!
-//! kubeadm rejects the fields `certSAN` and `verbosty`. A component or a kubelet keeps exiting if its
-//! configuration, or a file that it mounts, contains the word `broken`.
+//! kubeadm rejects the fields `certSAN` and `verbosty`. A component or a kubelet keeps exiting if
+//! its configuration, or a file that it mounts, contains the word `broken`.
 
 #![allow(clippy::unwrap_used, reason = "a test fixture fails by panicking")]
 
@@ -109,9 +109,10 @@ impl Config {
         let (_, port) = kubernetes::PORTS.into_iter().find(|(known, _)| *known == name).unwrap();
         container["livenessProbe"]["httpGet"] =
             json!({ "scheme": "HTTPS", "host": "127.0.0.1", "port": port, "path": "/healthz" });
-        yaml::document(&json!({
-            "apiVersion": "v1",
-            "kind": "Pod",
+        if command.contains(&"--bind-address=0.0.0.0".to_owned()) {
+            container["livenessProbe"]["httpGet"].as_object_mut().unwrap().remove("host");
+        }
+        yaml::document(&json!({ "apiVersion": "v1", "kind": "Pod",
             "metadata": { "name": name, "labels": { "component": name } },
             "spec": { "containers": [container], "volumes": volumes },
         }))

@@ -58,6 +58,9 @@ pub struct Kubernetes {
     /// What a compromised kubelet has written into its Node object: by node, values at JSON
     /// pointers.
     pub forged: Vec<(&'static str, &'static str, Json)>,
+    /// The minor version that has run without emulation after a soak period, and has stored objects
+    /// that an older API server cannot read.
+    pub(super) stored_minor: u32,
     pub(super) objects: Objects,
     pub(super) proxies: ApiProxies,
     /// The Node objects that have a host, by that host.
@@ -74,6 +77,8 @@ struct Node {
     kubelet_version: Option<String>,
 
     api_server_version: Option<String>,
+    /// The minor version that its API server behaves like.
+    effective_minor: Option<u32>,
     /// The address that its API server advertises.
     address: Option<String>,
     has_disk_pressure: bool,
@@ -131,6 +136,7 @@ impl Kubernetes {
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
 
             api_server_version: upgrade::api_server_version(world),
+            effective_minor: upgrade::effective_minor(world),
             address: flag_in(manifest(world, API_SERVER), "advertise-address").map(str::to_owned),
             has_disk_pressure: world.text(KUBELET_CONFIG).is_some_and(|text| text.contains("99%")),
             candidates: kubeadm::other_components(world).filter(can_lead).collect(),
@@ -141,6 +147,11 @@ impl Kubernetes {
     /// Returns the versions of the API servers that have a mirror pod.
     pub(super) fn api_server_versions(&self) -> impl Iterator<Item = &String> {
         self.registered().filter_map(|(_, node)| node.api_server_version.as_ref())
+    }
+
+    /// Returns the minor versions that those behave like.
+    pub(super) fn effective_minors(&self) -> impl Iterator<Item = u32> {
+        self.registered().filter_map(|(_, node)| node.effective_minor)
     }
 
     /// Runs `kubectl delete node/NAME`, and ignores any other command.
@@ -241,6 +252,10 @@ impl Inner {
                 let call = &request["api_server"];
                 if let Some(url) = call["Probe"].as_str() {
                     return Some(self.probe(host, world, url));
+                }
+                if call.get("DryRun").is_some() {
+                    let is_served = self.is_served(host);
+                    return Some(if is_served { response(200, &json!({})) } else { Reply::Absent });
                 }
                 let path = call["Get"]["path"].as_str()?;
                 let is_served = match call["Get"]["route"]["Kubeconfig"].as_str() {

@@ -35,6 +35,16 @@ pub(super) fn api_server_version(world: &World) -> Option<String> {
     Some(rest.chars().take_while(|letter| letter.is_ascii_digit() || *letter == '.').collect())
 }
 
+/// Returns the minor version that the API server of a manifest emulates.
+fn emulated_minor(manifest: &str) -> Option<u32> {
+    flag_in(manifest, "emulated-version").map(minor)
+}
+
+/// Returns the minor version that the API server of a host behaves like.
+pub(super) fn effective_minor(world: &World) -> Option<u32> {
+    emulated_minor(world.text(API_SERVER)?).or(api_server_version(world).as_deref().map(minor))
+}
+
 /// Makes the facts report Quorate's binaries, which precede a package's on the `PATH`.
 pub(super) fn update_facts(world: &mut World) {
     for (fact, binary) in
@@ -79,6 +89,14 @@ impl Inner {
         let ["upgrade", subcommand, options @ ..] = arguments else {
             return self.run_kubeadm(host, world, arguments);
         };
+        if options.starts_with(&["phase", "preflight"]) {
+            return;
+        }
+        let skips = |phase: &str| {
+            let mut lists =
+                options.iter().filter_map(|option| option.strip_prefix("--skip-phases="));
+            lists.any(|list| list.split(',').any(|skipped| skipped == phase))
+        };
         assert!(world.text(KUBELET_CONFIG).is_some_and(|text| !text.is_empty()));
         let recorded = &mut self.config_maps.as_mut().unwrap().cluster["kubernetesVersion"];
         if *subcommand == "apply" {
@@ -86,13 +104,20 @@ impl Inner {
         }
         assert_eq!(*recorded, format!("v{version}"), "the ConfigMap has another version");
         if world.text("/etc/kubernetes/admin.conf").is_some() {
-            if !options.iter().any(|option| option.ends_with(",control-plane")) {
+            if !skips("control-plane") {
+                let ends_soak = world.text(API_SERVER).and_then(emulated_minor).is_some();
+                if ends_soak {
+                    self.kubernetes.stored_minor = minor(&version);
+                }
                 self.upgrade_components(host, world);
             }
             self.kubernetes.observe(host, world);
             let is_last = self.kubernetes.api_server_versions().all(|other| *other == version);
-            if is_last && let Some(kube_proxy) = &mut self.kubernetes.kube_proxy {
-                *kube_proxy = version;
+            if is_last && !skips("addon") && self.kubernetes.kube_proxy.is_some() {
+                let is_supported =
+                    self.kubernetes.effective_minors().all(|other| other >= minor(&version));
+                assert!(is_supported, "kube-proxy is newer than an API server");
+                self.kubernetes.kube_proxy = Some(version);
             }
         }
         self.run_kubeadm(host, world, &["upgrade", "node", "phase", "kubelet-config"]);
@@ -116,6 +141,11 @@ impl Inner {
         }
     }
 
+    /// Returns true if the release of a host's API server is older than the stored objects.
+    pub(super) fn cannot_read_objects(&self, world: &World) -> bool {
+        api_server_version(world).is_some_and(|own| minor(&own) < self.kubernetes.stored_minor)
+    }
+
     /// Checks the kubelet that has just replaced the one in the facts. A power cut would start it.
     pub(super) fn replace_kubelet(&mut self, host: &str, world: &World) {
         // It is not a node yet.
@@ -126,8 +156,7 @@ impl Inner {
         if kubelet_version(world).is_none_or(|old| minor(old) == new) {
             return;
         }
-        let is_supported =
-            self.kubernetes.api_server_versions().all(|version| minor(version) >= new);
+        let is_supported = self.kubernetes.effective_minors().all(|other| other >= new);
         assert!(is_supported, "the kubelet of {host} is newer than an API server");
         self.workload.record_stop(host);
     }

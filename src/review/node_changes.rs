@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
+use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::{cluster, manifest};
 
@@ -43,7 +44,7 @@ pub fn changes(
 ) -> Vec<Change> {
     let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
-    let upgrade = upgrade(order);
+    let upgrade = upgrade(order).or_else(|| release_switch(order));
     let existing = own.filter(|comparison| comparison.old().is_some());
     let mut changes = settings(existing, upgrade.is_some());
     changes.extend(upgrade);
@@ -86,6 +87,20 @@ fn upgrade(order: &[Disruption]) -> Option<Described> {
     Some((ChangeKind::Upgrade, line))
 }
 
+/// Describes the first step of an upgrade, or its rollback.
+fn release_switch(order: &[Disruption]) -> Option<Described> {
+    let ReleaseSwitch { from, to, emulated } =
+        order.iter().find_map(|turn| match &turn.action {
+            MachineAction::SwitchRelease(switch) => Some(switch),
+            _ => None,
+        })?;
+    let line = match emulated {
+        Some(emulated) => format!("Upgrade the control plane to {to}, emulating {emulated}"),
+        None => format!("Roll back the control plane from {from} to {to}"),
+    };
+    Some((ChangeKind::Upgrade, line))
+}
+
 /// Describes the changed settings. The values of each appear once: here, or under `Access`.
 fn settings<'c>(
     comparisons: impl Iterator<Item = &'c Comparison<'c>>,
@@ -99,7 +114,9 @@ fn settings<'c>(
             continue;
         }
         for setting in &comparison.settings {
-            if is_upgrade && setting.attribute == "kubernetes_version" {
+            let is_version =
+                ["kubernetes_version", "emulating_version"].contains(&&*setting.attribute);
+            if is_upgrade && is_version {
                 continue;
             }
             if is_routine(comparison, setting) {

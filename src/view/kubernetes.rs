@@ -98,11 +98,15 @@ fn kubelet_version<'c>(cluster: &'c Kubernetes, node: &ReportedNode) -> Option<&
 
 /// `1.34.3`, or during an upgrade `1.34.3 (kubelet 1.33.4)`.
 fn versions(cluster: &Kubernetes, node: &ReportedNode) -> String {
-    match (node.version(), kubelet_version(cluster, node)) {
+    let versions = match (node.version(), kubelet_version(cluster, node)) {
         (Some(api_server), Some(kubelet)) if api_server != kubelet => {
             format!("{api_server} (kubelet {kubelet})")
         }
         _ => version(cluster, node).unwrap_or_default().to_owned(),
+    };
+    match node.emulating() {
+        Some(release) => format!("{release} emulating {versions}"),
+        None => versions,
     }
 }
 
@@ -207,6 +211,7 @@ mod tests {
         let mut cluster = Kubernetes::empty(None);
         cluster.objects = Some(Ok([("cp0", "v1.33.4"), ("w0", "v1.32.1")].map(object).into()));
         let report = Ok(NodeReport {
+            emulating: None,
             machine_id: None,
             version: Some("1.34.3".to_owned()),
             api_server: None,

@@ -37,7 +37,7 @@ pub use futures_util::future::join_all;
 pub use in_effect::{EffectRequirement, KubeletSetting};
 pub use inventory::{Inventory, PackageManager, ProxyVariables, RunningContainerd};
 pub use machine::Machine;
-pub use node_effect::NodeEffect;
+pub use node_effect::{NodeEffect, ReleaseSwitch};
 pub use process_settings::ProcessSettings;
 pub use start::StartRequirement;
 

@@ -28,8 +28,21 @@ pub enum NodeEffect {
     },
     /// All control plane components restart with this version.
     UpgradeComponents(String),
+    /// A component enters or leaves the soak period of an upgrade. The step also restarts it.
+    SwitchRelease(ReleaseSwitch),
     /// The step waits until the API server of the host is not the only one that is ready.
     AwaitSpareApiServer,
     /// The pods of the node with this name are evicted. The step may run on another node's host.
     Drain(String),
+}
+
+/// A change of the release that a control plane component runs, but not of how it behaves.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReleaseSwitch {
+    /// The release that it runs.
+    pub from: String,
+    /// The release that it gets.
+    pub to: String,
+    /// The release that it then emulates. `None` for a rollback.
+    pub emulated: Option<String>,
 }

@@ -10,6 +10,7 @@ use super::encryption::installed::KeysRequest;
 use super::encryption::usage::UsageRequest;
 use crate::kubeadm::api::client::ClientCall;
 use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
+use crate::kubeadm::api::dry_run::DryRun;
 use crate::kubeadm::api::network::{NetworkQuery, SpreadDns};
 use crate::kubeadm::api::objects::{ApplyObject, ObjectsQuery};
 use crate::kubeadm::api::request::NodeRequest;
@@ -46,6 +47,8 @@ impl ApiServerCall {
         } else if let Some(request) = self.of_kind::<NodeQuery>() {
             Ok(request.answer(caller).await)
         } else if let Some(request) = self.of_kind::<ObjectsQuery>() {
+            Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<DryRun>() {
             Box::pin(request.answer(caller)).await
         } else if let Some(request) = self.of_kind::<NetworkQuery>() {
             Ok(Box::pin(request.answer(caller)).await)

@@ -166,7 +166,11 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
         }
         (
             _,
-            "kubernetes_version" | "keep_existing_config" | "ignore_preflight_errors" | "stacked",
+            "kubernetes_version"
+            | "emulating_version"
+            | "keep_existing_config"
+            | "ignore_preflight_errors"
+            | "stacked",
         )
         | ("etcd_cluster", _)
         | ("pki_ca", "common_name" | "labels")

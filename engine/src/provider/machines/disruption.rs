@@ -5,6 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::addr::InstanceAddr;
+use crate::world::ReleaseSwitch;
 
 /// What happens to one machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,6 +40,8 @@ pub enum MachineAction {
         /// The version that they get.
         to: String,
     },
+    /// Its control plane components enter the soak period of an upgrade, or are rolled back.
+    SwitchRelease(ReleaseSwitch),
     /// The machine reboots.
     Reboot,
     /// The machine becomes a node, in a plan that removes another.
@@ -108,6 +111,12 @@ impl Disruption {
             MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
             MachineAction::Upgrade { programs, from, to } => {
                 format!("upgrades {} from {from} to {to}", programs.join(", "))
+            }
+            MachineAction::SwitchRelease(ReleaseSwitch { from, to, emulated: Some(emulated) }) => {
+                format!("upgrades its components from {from} to {to}, emulating {emulated}")
+            }
+            MachineAction::SwitchRelease(ReleaseSwitch { from, to, emulated: None }) => {
+                format!("rolls back its components from {from} to {to}")
             }
             MachineAction::Reboot => "reboots".to_owned(),
             MachineAction::Join => "joins".to_owned(),

@@ -14,11 +14,12 @@ use super::safeguards::lacks_snapshot_before_upgrade;
 use crate::attrs;
 use crate::etcd::runner;
 use crate::etcd::spec::version::{EtcdRelease, release_in};
-use crate::kubeadm::checks::upgrade::start::{UpgradeStart, check_rebuilds};
+use crate::kubeadm::checks::upgrade::start::{UpgradeStart, check_rebuilds, check_rollbacks};
 
 /// Returns an error for each control plane that must not get its declared version in this plan.
 pub(super) fn check<'p>(plan: &'p ScheduledPlan<'p>, models: &[Model<'p>]) -> Vec<Diagnostic> {
     let mut errors = check_rebuilds(plan);
+    errors.extend(check_rollbacks(plan));
     for start in UpgradeStart::all(plan) {
         let members = members_of(&start, models);
         let mut changes: Vec<String> = members.iter().copied().filter_map(member_change).collect();
@@ -110,9 +111,9 @@ fn check_release(
          changed."
     );
     let help = format!(
-        "First upgrade etcd to {}, with `kubernetes_version = \"{from}\"`. Then set it to \
-         \"{to}\", and apply again.",
-        needed.newest()
+        "First upgrade etcd to {}, with {}. Then upgrade Kubernetes in a second apply.",
+        needed.newest(),
+        from.inputs
     );
     Err(Diagnostic::error("etcd is too old for kubeadm", detail).help(help))
 }

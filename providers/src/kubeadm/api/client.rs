@@ -213,15 +213,23 @@ pub(crate) struct Client<'c> {
 impl Client<'_> {
     /// Reads the host's files. The inner error is a problem with those files.
     pub async fn of(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
+        Client::with_credentials(caller, ADMIN_CONF).await
+    }
+
+    /// Like [`Client::of`], with the credentials of the kubeconfig at `path`.
+    pub async fn with_credentials<'c>(
+        caller: &'c Caller,
+        path: &str,
+    ) -> Result<Result<Client<'c>, String>, WorldError> {
         let (mut files, kubeconfig) =
-            tokio::try_join!(caller.read(&[MANIFEST]), Kubeconfig::read(caller, ADMIN_CONF))?;
+            tokio::try_join!(caller.read(&[MANIFEST]), Kubeconfig::read(caller, path))?;
         let manifest = files.pop().flatten();
         let manifest = manifest.as_deref().and_then(|bytes| str::from_utf8(bytes).ok());
         let Some(socket) = manifest.and_then(socket_in) else {
             return Ok(Err(format!("{MANIFEST} has no valid --advertise-address")));
         };
         let Some(kubeconfig) = kubeconfig else {
-            return Ok(Err(format!("{ADMIN_CONF} does not exist")));
+            return Ok(Err(format!("{path} does not exist")));
         };
         Ok(kubeconfig.client(caller).await.map(|tls| Client { caller, socket, tls }))
     }
@@ -235,9 +243,18 @@ impl Client<'_> {
     }
 
     pub async fn send(&self, path: &str, message: (Method, String)) -> Result<Reply, WorldError> {
+        self.send_within(path, message, LIMIT).await
+    }
+
+    pub async fn send_within(
+        &self,
+        path: &str,
+        message: (Method, String),
+        limit: Duration,
+    ) -> Result<Reply, WorldError> {
         let url = format!("https://{}{path}", self.socket);
         let Some(endpoint) = Endpoint::parse(&url) else { return Ok(invalid_url(&url)) };
-        self.caller.reply(&endpoint, Some(self.tls.clone()), message, LIMIT).await
+        self.caller.reply(&endpoint, Some(self.tls.clone()), message, limit).await
     }
 
     /// Returns `None` if the API server does not serve them.

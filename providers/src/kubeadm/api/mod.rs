@@ -2,6 +2,7 @@
 
 pub(crate) mod client;
 pub mod drain;
+pub(crate) mod dry_run;
 pub(crate) mod kubeconfig;
 pub mod network;
 pub mod objects;

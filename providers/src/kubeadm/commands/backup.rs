@@ -25,6 +25,10 @@ pub(crate) const CHANGE_DIR: &str = "/etc/kubernetes/quorate-backup/change";
 /// The backups and the progress of a node's upgrade.
 pub(crate) const UPGRADE_DIR: &str = "/etc/kubernetes/quorate-backup/upgrade";
 
+/// The release that may have run without emulation, on any node. Each control plane node has this
+/// record from before the end of a soak period until its own upgrade is complete.
+pub(crate) const COMMITMENT: &str = "/etc/kubernetes/quorate-backup/upgrade/unemulated";
+
 const BACK_UP: &str = "[ -d \"$2\" ] || { rm -rf \"$2.new\" && mkdir -p -m 700 \"$2.new\" && \
     { [ ! -e \"$1\" ] || cp -a \"$1\" \"$2.new/file\"; } && mv -T \"$2.new\" \"$2\"; }";
 const RESTORE: &str = "if [ -e \"$2/file\" ] || [ -L \"$2/file\" ]; \

@@ -2,5 +2,7 @@
 
 pub(crate) mod backup;
 pub mod binaries;
+pub(crate) mod images;
 pub(crate) mod node;
+pub(crate) mod phases;
 pub(crate) mod programs;

@@ -76,6 +76,16 @@ impl Options {
         ignored.any(|name| name.eq_ignore_ascii_case(check) || name.eq_ignore_ascii_case("all"))
     }
 
+    /// Returns the flag with which any command of kubeadm ignores the declared checks, and those
+    /// that the command has `waived`. Returns `None` if there are none.
+    pub fn ignore_flag(&self, waived: &[&str]) -> Option<String> {
+        let mut ignored: Vec<&str> =
+            self.ignore_preflight_errors.iter().map(String::as_str).collect();
+        // kubeadm rejects a list that has both `all` and a name.
+        ignored.extend(waived.iter().filter(|check| !self.ignores(check)));
+        (!ignored.is_empty()).then(|| format!("--ignore-preflight-errors={}", ignored.join(",")))
+    }
+
     /// Runs kubeadm with a configuration file. A retry also ignores the preflight errors that the
     /// earlier attempt has caused, but not the one that may have stopped it.
     pub fn kubeadm(
@@ -85,20 +95,12 @@ impl Options {
         skipped: &[&str],
         is_retry: bool,
     ) -> Step {
-        let mut ignored: Vec<&str> =
-            self.ignore_preflight_errors.iter().map(String::as_str).collect();
-        if is_retry {
-            // kubeadm rejects a list that has both `all` and a name.
-            ignored.extend(LEFTOVER_CHECKS.into_iter().filter(|check| !self.ignores(check)));
-        }
-        let ignored = format!("--ignore-preflight-errors={}", ignored.join(","));
-        let skipped = format!("--skip-phases={}", skipped.join(","));
+        let ignore = self.ignore_flag(if is_retry { &LEFTOVER_CHECKS } else { &[] });
+        let skip = format!("--skip-phases={}", skipped.join(","));
         let mut words = vec!["kubeadm", verb, "--config", config];
-        for flag in [&ignored, &skipped] {
-            let has_value = !flag.ends_with('=');
-            if has_value {
-                words.push(flag);
-            }
+        words.extend(ignore.as_deref());
+        if !skipped.is_empty() {
+            words.push(&skip);
         }
         command(host, &words).with_effect(NodeEffect::SetUp)
     }

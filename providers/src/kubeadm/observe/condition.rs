@@ -12,7 +12,8 @@ record! {
     /// What a node has that the configuration does not declare, and the versions that it has
     /// finished upgrading to. A worker has only `kubelet_version` and `cgroup_driver`.
     /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
-    /// `listeners` has the address and port of each component, by name.
+    /// `listeners` has the address and port of each component, by name. `emulating` has the release
+    /// of each component that only emulates `version`, and is `None` if none does.
     pub(crate) struct RunningNode {
         version: Option<String>,
         kubelet_version: Option<String>,
@@ -21,6 +22,7 @@ record! {
         cgroup_driver: Option<String>,
         expire_at: Option<i64>,
         listeners: BTreeMap<String, String>,
+emulating: Option<BTreeMap<String, String>>,
     }
 }
 
@@ -91,6 +93,8 @@ record! {
         addons: Option<String>,
         is_unfinished: bool,
         is_kubelet_unfinished: bool,
+committed_to: Option<String>,
+unemulated: Option<String>,
     }
 }
 
@@ -101,5 +105,7 @@ impl UpgradeProgress {
         addons: None,
         is_unfinished: false,
         is_kubelet_unfinished: false,
+        committed_to: None,
+        unemulated: None,
     };
 }

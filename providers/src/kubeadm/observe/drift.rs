@@ -201,7 +201,7 @@ impl<'a> DriftComparison<'a> {
     /// Removes the differences that an upgrade has caused, and that the rest of it settles.
     fn leave_to_upgrade(&self, drift: &mut NodeDrift) {
         let progress = self.reading.progress();
-        if progress.is_unfinished {
+        if progress.is_unfinished || progress.committed_to.is_some() {
             drift.clear();
         }
         if progress.is_kubelet_unfinished {
@@ -280,6 +280,7 @@ impl<'a> DriftComparison<'a> {
         let mut paths = drifted(found, &expected);
         // `kubeadm_external_etcd` keeps this flag up to date.
         paths.retain(|path| *path != "--etcd-servers");
+        paths.retain(|path| !is_equivalent_probe(path, found, &expected.wanted));
         if component == Component::ApiServer {
             paths.retain(|path| !self.is_inherited_encryption(path));
         }
@@ -414,6 +415,16 @@ impl<'a> DriftComparison<'a> {
 fn drifted<'f>(found: &'f Fields, expected: &'f Versions<Fields>) -> Vec<&'f str> {
     let paths = fields::differing(found, &expected.recorded).into_iter();
     paths.filter(|path| found.get(*path) != expected.wanted.get(*path)).collect()
+}
+
+/// For a component that listens on all addresses, kubeadm omits the host of its probes. Whoever has
+/// edited only `--bind-address` has kept the loopback address, at which the probes still work.
+/// (kubeadm, cmd/kubeadm/app/util/staticpod/utils.go: `getProbeAddress`)
+fn is_equivalent_probe(path: &str, found: &Fields, wanted: &Fields) -> bool {
+    let address = |fields: &Fields, path: &str| fields.get(path)?.parse::<IpAddr>().ok();
+    path.ends_with("Probe.httpGet.host")
+        && address(found, path).is_some_and(|host| host.is_loopback())
+        && address(wanted, "--bind-address").is_some_and(|bound| bound.is_unspecified())
 }
 
 fn describe(paths: &[&str], found: &Fields, wanted: &Fields) -> Vec<String> {

@@ -23,16 +23,21 @@ use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::kubeadm::api::client;
 use crate::kubeadm::api::request::NodeRequest;
+use crate::kubeadm::api::response::object_in;
+use crate::kubeadm::commands::backup::COMMITMENT;
 use crate::kubeadm::commands::binaries::{self, FileDigests};
 use crate::kubeadm::commands::programs::{Programs, ask};
 use crate::kubeadm::encryption::installed;
 use crate::kubeadm::spec::certificates::{self, Renewal};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, Inherited};
+use crate::kubeadm::spec::emulation::{Emulation, release_of_image, without_emulation};
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::CA_KEY;
 use crate::kubeadm::spec::paths::{INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
-use crate::kubeadm::spec::version::{self, MAX_VERSION_LEN, release_of, reported_version};
+use crate::kubeadm::spec::version::{
+    self, MAX_VERSION_LEN, has_later_minor, release_of, reported_version,
+};
 
 /// The name of the kubelet among the programs of a node.
 pub(crate) const KUBELET: &str = "kubelet";
@@ -84,6 +89,11 @@ pub(crate) struct Reading {
     pub kubelet_version: Option<String>,
     /// The version of kubeadm's add-ons.
     addons: Option<String>,
+    /// The release of each component that emulates `version`, by the component's name.
+    emulating: BTreeMap<String, String>,
+    /// The release that the process of its API server behaves like. It is read only if
+    /// a component emulates one.
+    served_version: Option<String>,
     pub encryption: Option<encryption::Mount>,
     encryption_keys: Option<KeyLayout>,
     pub documents: Documents,
@@ -153,6 +163,9 @@ impl ReadingRequest {
             reading = Reading { generated, files, config_maps, addons, ..reading };
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
+            }
+            if !reading.emulating.is_empty() {
+                reading.served_version = served_version(caller).await?;
             }
         } else {
             // This is the end of a change, which may have installed binaries. The host keeps
@@ -297,6 +310,7 @@ impl Reading {
             cgroup_driver: self.documents.kubelet.get("cgroupDriver").cloned(),
             expire_at: self.expire_at,
             listeners,
+            emulating: (!self.emulating.is_empty()).then(|| self.emulating.clone()),
         })
     }
 
@@ -324,12 +338,41 @@ impl Reading {
 
     /// Returns how far an upgrade has come.
     pub fn progress(&self) -> UpgradeProgress {
+        let (committed_to, unemulated) = self.unemulated_release().unzip();
+        let is_soaking = !self.emulating.is_empty() || self.unfinished.committed_to.is_some();
         UpgradeProgress {
             config_map: self.config_maps.as_ref().and_then(Settings::version).map(str::to_owned),
             addons: self.addons.clone(),
             is_unfinished: self.unfinished.components_from.is_some(),
             is_kubelet_unfinished: self.unfinished.kubelet_from.is_some(),
+            committed_to: committed_to.filter(|_| is_soaking),
+            unemulated,
         }
+    }
+
+    fn is_later(&self, release: &str) -> bool {
+        self.version.as_ref().is_some_and(|own| has_later_minor(release, own))
+    }
+
+    /// Returns a later minor version than the node's that has run without emulation, and a clause
+    /// that says what shows it.
+    fn unemulated_release(&self) -> Option<(String, String)> {
+        let config_map = self.config_maps.as_ref().and_then(Settings::version);
+        let mut evidence = vec![
+            (format!("its record {COMMITMENT}"), self.unfinished.committed_to.as_deref()),
+            ("the process of its API server".to_owned(), self.served_version.as_deref()),
+            ("the ConfigMap kubeadm-config".to_owned(), config_map),
+        ];
+        // These have the emulated release, if there is one.
+        for (name, pod) in &self.documents.pods {
+            let release = pod.get("image").and_then(|image| release_of_image(image));
+            evidence.push((format!("its {name}.yaml"), release));
+        }
+        evidence.into_iter().find_map(|(source, release)| {
+            let release = reported_version(release?).filter(|release| self.is_later(release))?;
+            let clause = format!("{source} has {release} without emulation");
+            Some((release, clause))
+        })
     }
 
     /// Gives the half-upgraded parts their old versions.
@@ -402,7 +445,14 @@ impl Reading {
                 self.version = Some(version::version_in(&manifest).unwrap_or_default());
                 self.encryption = encryption::mount_in(&manifest);
             }
-            self.documents.add_pod(component.name(), &manifest);
+            if let Some(Emulation { release, emulated }) = Emulation::in_manifest(&manifest)
+                && let Some(release) = reported_version(&release)
+            {
+                self.emulating.insert(component.name().to_owned(), release);
+                // If only some components have lost their flag, the node has yet to be upgraded.
+                self.version = self.version.take().and(reported_version(&emulated));
+            }
+            self.documents.add_pod(component.name(), &without_emulation(&manifest));
         }
     }
 
@@ -513,6 +563,17 @@ async fn addons_version(
     }
     let Some(ask) = addons::ask(&caller.host, declared) else { return Ok(None) };
     Ok(addons::version_in(&caller.answer(&ask.query).await?))
+}
+
+/// Returns the release that the host's API server behaves like, if it answers. Before 1.33, it
+/// reports no emulation, and Quorate sets none.
+async fn served_version(caller: &Caller) -> Result<Option<String>, WorldError> {
+    let reply = client::get_own(caller, "/version".to_owned()).await?;
+    let Some(version) = object_in(&reply) else { return Ok(None) };
+    if version.get("emulationMinor").is_some_and(|emulated| *emulated != version["minor"]) {
+        return Ok(version["emulationMinor"].as_str().map(|minor| format!("1.{minor}.0")));
+    }
+    Ok(version["gitVersion"].as_str().map(str::to_owned))
 }
 
 fn metadata(path: &str) -> Query {

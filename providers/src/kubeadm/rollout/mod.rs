@@ -11,6 +11,7 @@ mod removal;
 mod required_programs;
 mod secret_files;
 mod service;
+mod soak;
 pub mod survey;
 pub mod turns;
 mod upgrade;
@@ -82,6 +83,7 @@ impl Machines for RollingMachines {
                 }
                 "kubeadm_cluster" => {
                     planner.remove_control_plane_nodes(object);
+                    planner.prepare_release_switches(object);
                     planner.upgrade_nodes(object);
                     planner.name_other_workers(object);
                 }

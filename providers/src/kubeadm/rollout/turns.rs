@@ -17,6 +17,7 @@ use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::drain;
 use crate::kubeadm::api::drain::cordon::{Cordon, Ready, Scheduling};
 use crate::kubeadm::observe::health::{NodePart, Parts, gate};
+use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::API_SERVER;
 use crate::kubeadm::turn::guards::Guards;
@@ -70,6 +71,7 @@ impl KubernetesRollout {
                 let restarts_static_pods = is_new_minor && node.is_control_plane;
                 (is_new_minor, has(API_SERVER) || restarts_static_pods)
             }
+            MachineAction::SwitchRelease(_) => (false, true),
             MachineAction::Join => (false, false),
             MachineAction::Reboot | MachineAction::Remove => (true, node.is_control_plane),
         };
@@ -110,6 +112,9 @@ impl KubernetesRollout {
         let stops_api_server = programs.iter().any(|program| program == API_SERVER);
         let mut disruption =
             self.turn(node, MachineAction::Restart(programs), NodeAttempt::First).disruption;
+        if let Some(switch) = steps.iter().find_map(release_switch) {
+            disruption.action = MachineAction::SwitchRelease(switch.clone());
+        }
         // Another node stands in only if the steps wait for it. New etcd endpoints, for one, reach
         // the running API servers before any node joins.
         if stops_api_server && !steps.iter().any(restart::waits_for_another) {

@@ -16,26 +16,29 @@ use quorate_engine::plan::Job;
 use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange, Protection};
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
+use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, is_on, kind, removal, rollout_of};
-use crate::host::{files, unit};
+use super::{RolloutPlanner, TurnKind, is_on, kind, removal, rollout_of, soak};
+use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::checks::upgrade::trial;
 use crate::kubeadm::commands::backup::UpgradeStage;
 use crate::kubeadm::commands::binaries::{self, Binary};
+use crate::kubeadm::commands::images;
 use crate::kubeadm::commands::node::{self, Options};
+use crate::kubeadm::commands::phases::{Procedure, SkippedPhases};
 use crate::kubeadm::observe::condition::RunningNode;
 use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::observe::reading::ANY_ADDRESS;
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::observe::{addons, other_pods};
 use crate::kubeadm::resource::cluster;
-use crate::kubeadm::resource::node_config::NodeAttrs;
 use crate::kubeadm::resource::node_config::versions::{NodeVersions, wanted_version};
 use crate::kubeadm::resource::node_config::waits::{self, OnCrash};
+use crate::kubeadm::resource::node_config::{NodeAttrs, upgrade_stages};
 use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, Inherited};
@@ -47,13 +50,15 @@ use crate::kubeadm::turn::guards::{Guards, NodeWork};
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::kubeadm::turn::restart;
 
-/// The configuration from which kubeadm lists the images.
-const IMAGES_CONFIG: &str = "/etc/kubernetes/quorate-images.yaml";
 /// kubeadm's checks of the cluster's health. The plan has its own, which stop only an upgrade that
 /// has not begun. These also fail without a CNI, and if a pod takes 15 seconds to start.
 const HEALTH_CHECKS: [&str; 2] = ["ControlPlaneNodesReady", "CreateJob"];
-/// Makes `kubeadm upgrade node` write the kubelet's files and ensure the add-ons, and no more.
-const WITHOUT_COMPONENTS: &str = "--skip-phases=preflight,control-plane";
+/// Its checks of CoreDNS, which fail in a cluster that has none.
+const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
+/// Without these phases, `kubeadm upgrade node` writes the kubelet's files and ensures the add-ons.
+const COMPONENT_PHASES: [&str; 2] = ["preflight", "control-plane"];
+/// The first minor version whose `kubeadm upgrade` can skip every phase.
+const FIRST_WITH_PHASES: u32 = 32;
 /// It is kubeadm's default, and is passed so that the plan shows it.
 const RENEW: &str = "--certificate-renewal=true";
 
@@ -263,14 +268,29 @@ impl<'a> RolloutPlanner<'a> {
         let Some(last) = selected.last() else { return Vec::new() };
         let mut steps = Vec::new();
         // A restore or a lost node may have undone what an earlier run did to the ConfigMaps.
-        let mut command = KubeadmUpgrade::Apply;
+        let mut procedure = Procedure::UpgradeApply;
+        let ends_soak = nodes.iter().any(|node| node.upgrade.versions.is_soaking());
+        let mut commitment = Vec::new();
+        if ends_soak {
+            // Every node gets the record, because the first one may be lost afterward.
+            let record = |node: &&UpgradingNode<'_>| {
+                upgrade_stages::commit(node.upgrade.host(), &node.upgrade.to)
+            };
+            commitment.extend(selected.iter().flat_map(record));
+            self.result.warnings.push(soak::completion_warning(&last.upgrade.to));
+        }
         for node in &selected {
             let versions = &node.upgrade.versions;
             let Some(from) = &versions.components else { continue };
             let programs = Component::ALL.map(Component::name);
             let turn = node.turn(rollout, &programs, from, versions.is_unfinished);
+            // kubeadm tells the last node by the images, which a soak period has changed already.
+            // It would give kube-proxy a later release than the other API servers behave like.
+            let skips_addons = ends_soak && node.addr != last.addr;
+            let before = std::mem::take(&mut commitment);
+            let command = KubeadmUpgrade { procedure, before, skips_addons };
             steps.extend(node.upgrade.components(from, command, turn.guards));
-            command = KubeadmUpgrade::Node;
+            procedure = Procedure::UpgradeNode;
             self.result.disruptions.push((job, turn.disruption));
             self.result.warnings.extend(node.upgrade.warnings());
         }
@@ -302,17 +322,16 @@ impl<'a> RolloutPlanner<'a> {
     }
 }
 
-/// The subcommand of `kubeadm upgrade` for a control plane node.
-#[derive(Clone, Copy)]
-enum KubeadmUpgrade {
-    /// Also puts the new version into the ConfigMaps. It can run again, on any node.
-    Apply,
-    /// Takes the version from the ConfigMaps.
-    Node,
+/// What `kubeadm upgrade` does on one control plane node.
+struct KubeadmUpgrade {
+    procedure: Procedure,
+    /// The steps that come last before it.
+    before: Vec<Step>,
+    skips_addons: bool,
 }
 
 /// A running node that declares a version.
-struct NodeUpgrade {
+pub(super) struct NodeUpgrade {
     versions: NodeVersions,
     /// The declared version.
     to: String,
@@ -324,6 +343,7 @@ struct NodeUpgrade {
     /// Those of the cluster's settings that decide its images.
     images: Settings,
     options: Options,
+    skipped: SkippedPhases,
     other_pods: other_pods::OtherPods,
 }
 
@@ -332,7 +352,7 @@ impl NodeUpgrade {
     ///
     /// # Errors
     /// Says why the settings at the version `to` are not known.
-    fn of(
+    pub fn of(
         versions: NodeVersions,
         to: String,
         [before, after]: [&Value; 2],
@@ -362,6 +382,7 @@ impl NodeUpgrade {
             settings,
             images,
             options: Options::read(cluster).map_err(why)?,
+            skipped: SkippedPhases::of(cluster),
             other_pods: condition.map(|condition| condition.effect.other_pods).unwrap_or_default(),
         })
     }
@@ -371,8 +392,22 @@ impl NodeUpgrade {
     }
 
     /// Pulls the new images, and has the new programs check the settings. Nothing stops.
-    fn stage(&self) -> Vec<Step> {
-        let host = self.host();
+    pub fn stage(&self) -> Vec<Step> {
+        let is_control_plane = self.node.address.is_some();
+        let mut programs = vec!["pause"];
+        if is_control_plane {
+            programs.extend(Component::ALL.map(Component::name));
+        }
+        let addons = ["coredns", "kube-proxy"].into_iter();
+        programs.extend(addons.filter(|addon| !self.skipped.skips_addon(addon)));
+        let mut steps = self.ensure_images(&programs);
+        let staged_dir = &binaries::staged_dir(&self.to);
+        steps.extend(trial::steps(self.host(), staged_dir, &self.settings, is_control_plane));
+        steps
+    }
+
+    /// Pulls the images of these programs, unless the node has them.
+    pub fn ensure_images(&self, programs: &[&str]) -> Vec<Step> {
         let node = NodeSettings {
             name: Some(&self.node.node_name),
             advertise_address: Some(ANY_ADDRESS),
@@ -380,16 +415,7 @@ impl NodeUpgrade {
             ..NodeSettings::default()
         };
         let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
-        let config = self.images.init_config(&node, &etcd);
-        let kubeadm = Binary::Kubeadm.staged(&self.to);
-        let mut steps = vec![
-            node::write(host, IMAGES_CONFIG, Content::Plain(config.as_bytes().into())),
-            node::command(host, &[&kubeadm, "config", "images", "pull", "--config", IMAGES_CONFIG]),
-            files::remove(host, IMAGES_CONFIG),
-        ];
-        let staged_dir = &binaries::staged_dir(&self.to);
-        steps.extend(trial::steps(host, staged_dir, &self.settings, self.node.address.is_some()));
-        steps
+        images::ensure(self.host(), &self.to, &self.images.init_config(&node, &etcd), programs)
     }
 
     /// Upgrades the components.
@@ -407,13 +433,9 @@ impl NodeUpgrade {
             work.back_up.push(startup::gate(host, NodeStop::components()));
             work.back_up.extend(UpgradeStage::Components.begin(host, from));
         }
-        let upgrade = match command {
-            KubeadmUpgrade::Apply => {
-                let version = format!("v{}", self.to);
-                self.kubeadm_upgrade(&["apply", &version, "--yes", RENEW], &HEALTH_CHECKS)
-            }
-            KubeadmUpgrade::Node => self.kubeadm_upgrade(&["node", RENEW], &[]),
-        };
+        let skipped: &[&str] = if command.skips_addons { &["addon"] } else { &[] };
+        let upgrade = self.kubeadm_upgrade(command.procedure, &[RENEW], skipped);
+        work.change = command.before;
         work.change.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
         // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
         for component in Component::ALL {
@@ -460,10 +482,8 @@ impl NodeUpgrade {
         prepare.extend(binaries::activate_tools(host, &self.to));
         // A control plane node needs it if somebody else has upgraded its components, or if the
         // last old node was replaced, so that no kubeadm has upgraded CoreDNS.
-        prepare.push(match self.node.address {
-            Some(_) => self.kubeadm_upgrade(&["node", WITHOUT_COMPONENTS], &[]),
-            None => self.kubeadm_upgrade(&["node"], &[]),
-        });
+        let skipped: &[&str] = if self.node.address.is_some() { &COMPONENT_PHASES } else { &[] };
+        prepare.push(self.kubeadm_upgrade(Procedure::UpgradeNode, &[], skipped));
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
         let mut change = binaries::activate_kubelet(host, from, &self.to);
@@ -489,17 +509,48 @@ impl NodeUpgrade {
         gate::until_works(self.host(), &others)
     }
 
-    fn kubeadm_upgrade(&self, arguments: &[&str], also_ignored: &[&str]) -> Step {
-        let mut ignored: Vec<&str> =
-            self.options.ignore_preflight_errors.iter().map(String::as_str).collect();
-        ignored.extend(also_ignored.iter().copied().filter(|check| !self.options.ignores(check)));
-        let ignore = format!("--ignore-preflight-errors={}", ignored.join(","));
+    /// Runs the checks of `kubeadm upgrade apply`, unless the cluster skips them.
+    pub fn kubeadm_preflight(&self) -> Option<Step> {
+        if self.skipped.in_procedure(Procedure::UpgradeApply).contains(&"preflight") {
+            return None;
+        }
+        let version = format!("v{}", self.to);
+        let words = ["apply", "phase", "preflight", &version, "--yes"];
+        Some(self.kubeadm(Procedure::UpgradeApply, &words))
+    }
+
+    fn kubeadm_upgrade(&self, procedure: Procedure, flags: &[&str], also_skipped: &[&str]) -> Step {
+        let version = format!("v{}", self.to);
+        let mut words = match procedure {
+            Procedure::UpgradeApply => vec!["apply", &version, "--yes"],
+            _ => vec!["node"],
+        };
+        words.extend(flags);
+        let mut skipped = also_skipped.to_vec();
+        if minor_of(&self.to) >= Some(FIRST_WITH_PHASES) {
+            let declared = self.skipped.in_procedure(procedure).into_iter();
+            skipped.extend(declared.filter(|phase| !also_skipped.contains(phase)));
+        }
+        let skip = format!("--skip-phases={}", skipped.join(","));
+        if !skipped.is_empty() {
+            words.push(&skip);
+        }
+        self.kubeadm(procedure, &words)
+    }
+
+    fn kubeadm(&self, procedure: Procedure, arguments: &[&str]) -> Step {
+        let mut waived = Vec::new();
+        if procedure == Procedure::UpgradeApply {
+            waived.extend(HEALTH_CHECKS);
+            if self.skipped.skips_addon("coredns") {
+                waived.extend(DNS_CHECKS);
+            }
+        }
+        let ignore = self.options.ignore_flag(&waived);
         let kubeadm = Binary::Kubeadm.staged(&self.to);
         let mut words = vec![kubeadm.as_str(), "upgrade"];
         words.extend(arguments);
-        if !ignored.is_empty() {
-            words.push(&ignore);
-        }
+        words.extend(ignore.as_deref());
         node::command(self.host(), &words)
     }
 }
@@ -546,7 +597,9 @@ fn way_forward() -> Help {
 /// Says how to go on after a failure before the kubelets' turns.
 fn advice(nodes: &[UpgradingNode<'_>]) -> Help {
     let mut control_planes = nodes.iter().filter(|node| node.machine.is_control_plane);
-    if !control_planes.all(UpgradingNode::has_old_components) {
+    let can_return =
+        |node: &UpgradingNode<'_>| node.has_old_components() && !node.upgrade.versions.is_soaking();
+    if !control_planes.all(can_return) {
         return way_forward();
     }
     let Some(old) = nodes.iter().find_map(|node| node.upgrade.versions.components.as_ref()) else {

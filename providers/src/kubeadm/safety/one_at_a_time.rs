@@ -48,6 +48,7 @@ fn disrupts(effect: &NodeEffect) -> bool {
         | NodeEffect::Stop(_)
         | NodeEffect::Install { .. }
         | NodeEffect::UpgradeComponents(_)
+        | NodeEffect::SwitchRelease(_)
         | NodeEffect::Drain(_) => true,
         NodeEffect::SetUp | NodeEffect::AwaitSpareApiServer => false,
     }

@@ -5,6 +5,7 @@ pub mod certificates;
 pub(crate) mod component;
 pub(crate) mod declared;
 pub(crate) mod declared_file;
+pub(crate) mod emulation;
 pub mod encryption_config;
 pub(crate) mod keys;
 pub(crate) mod local_etcd;

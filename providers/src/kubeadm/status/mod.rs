@@ -31,6 +31,7 @@ use crate::kubeadm::resource::external_etcd::UsedEtcd;
 use crate::kubeadm::resource::join;
 use crate::kubeadm::spec::certificates::{self, NodeCertificate, Renewal};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
 use crate::kubeadm::spec::version;
@@ -85,6 +86,8 @@ pub struct ReportedNode {
 pub struct NodeReport {
     /// The version of its API server, such as `1.34.3`.
     pub version: Option<String>,
+    /// The release that its API server runs, if that only emulates `version`.
+    pub emulating: Option<String>,
     /// `None` for a worker.
     pub api_server: Option<PartReadiness>,
     /// The certificates that it has.
@@ -378,7 +381,9 @@ impl ReportedNode {
         };
         let version = manifest.as_deref().and_then(version::version_in);
         let certificates = certificates::parse(&replies);
-        Ok(NodeReport { version, api_server, certificates, health, machine_id: None })
+        let emulation = manifest.as_deref().and_then(Emulation::in_manifest);
+        let emulating = emulation.and_then(|it| version::reported_version(&it.release));
+        Ok(NodeReport { version, emulating, api_server, certificates, health, machine_id: None })
     }
 
     async fn query_runtime(&mut self, look: &dyn Look) {
@@ -446,6 +451,11 @@ impl ReportedNode {
     /// Returns the version of its API server, if that is known.
     pub fn version(&self) -> Option<&str> {
         self.report.as_ref().ok()?.version.as_deref()
+    }
+
+    /// Returns the release that its API server runs during a soak period.
+    pub fn emulating(&self) -> Option<&str> {
+        self.report.as_ref().ok()?.emulating.as_deref()
     }
 
     /// Returns `None` for a worker, and for a node that has not reported.

@@ -18,7 +18,8 @@ in_words! {
         Renewal,
         /// other settings, files, certificates or binaries
         ///
-        /// That includes drift, and a renewal that is due.
+        /// That includes drift, a renewal that is due, and the start or the rollback of a soak
+        /// period.
         Settings,
         /// the old version again
         ///

@@ -17,6 +17,7 @@ use serde_json::Value as Json;
 use crate::kube_formats::yaml;
 use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::emulation::{self, Emulation};
 
 /// The label whose new value makes the kubelet restart a pod that is otherwise unchanged.
 const LABEL: &str = "quorate/restarted";
@@ -31,6 +32,15 @@ pub struct ManifestEdit {
     label_value: String,
     /// The new value of `--etcd-servers`.
     etcd_servers: Option<String>,
+    emulation: EmulationEdit,
+}
+
+/// What becomes of a component's [`Emulation`].
+#[derive(Clone, Debug, Serialize, Deserialize)]
+enum EmulationEdit {
+    Keep,
+    Set(Emulation),
+    Remove,
 }
 
 impl NodeRequest for ManifestEdit {
@@ -43,7 +53,13 @@ impl ManifestEdit {
     pub(crate) fn restart(component: Component, occasion: &str) -> ManifestEdit {
         // The letter keeps YAML from reading the value as a number.
         let label_value = format!("r{}", &sha256_hex(occasion.as_bytes())[..12]);
-        ManifestEdit { component, source: component.manifest(), label_value, etcd_servers: None }
+        ManifestEdit {
+            component,
+            source: component.manifest(),
+            label_value,
+            etcd_servers: None,
+            emulation: EmulationEdit::Keep,
+        }
     }
 
     /// Starts from the file at `backup`, and not from the current manifest.
@@ -56,6 +72,14 @@ impl ManifestEdit {
         ManifestEdit { etcd_servers: Some(servers), ..self }
     }
 
+    /// Also gives the component this emulation, or none.
+    pub(crate) fn with_emulation(self, emulation: Option<Emulation>) -> ManifestEdit {
+        ManifestEdit {
+            emulation: emulation.map_or(EmulationEdit::Remove, EmulationEdit::Set),
+            ..self
+        }
+    }
+
     /// Returns the step that makes the edit on a host.
     pub(crate) fn step(self, host: &Host) -> Step {
         let name = self.component.name();
@@ -66,6 +90,13 @@ impl ManifestEdit {
         };
         if let Some(servers) = &self.etcd_servers {
             what += &format!(", and with {ETCD_SERVERS}{servers}");
+        }
+        match &self.emulation {
+            EmulationEdit::Keep => {}
+            EmulationEdit::Set(Emulation { release, emulated }) => {
+                what += &format!(", as {release} that emulates {emulated}");
+            }
+            EmulationEdit::Remove => what += ", as the release that it has emulated",
         }
         let effect = NodeEffect::Restart(name.to_owned());
         Step::on(host, request::call(&self, what)).with_effect(effect)
@@ -99,6 +130,17 @@ impl ManifestEdit {
         labels[LABEL] = self.label_value.as_str().into();
         if let Some(servers) = &self.etcd_servers {
             set_etcd_servers(&mut pod, servers);
+        }
+        match &self.emulation {
+            EmulationEdit::Keep => {}
+            EmulationEdit::Set(emulation) => emulation.add_to(&mut pod)?,
+            EmulationEdit::Remove => {
+                // Somebody has removed the flag since the plan, and the data may be newer.
+                if Emulation::in_manifest(manifest).is_none() {
+                    return Err("it no longer emulates a release");
+                }
+                emulation::remove_from(&mut pod);
+            }
         }
         Ok(yaml::document(&pod))
     }

@@ -14,6 +14,7 @@ use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::in_effect;
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::component::Component;
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST};
 
 /// The timeout of each wait. The old process alone has a grace period of 30 seconds.
@@ -58,26 +59,40 @@ pub async fn all_components(
             components.push(component);
         }
     }
-    let mut steps = replace_processes(host, &components, &format!("restart {now}"));
+    let mut steps = replace_processes(host, &components, &format!("restart {now}"), None);
     steps.push(in_effect::until_in_effect(host, Programs::components()));
     Ok((components.iter().map(|component| component.name().to_owned()).collect(), steps))
 }
 
-/// Restarts the components after a repeated `kubeadm init` or `kubeadm join`. Those of the earlier
-/// attempt keep running, and have not read the keys and files that this one has written.
-pub(crate) fn after_repeated_setup(host: &Host) -> Vec<Step> {
+/// Restarts the components after `kubeadm init` or `kubeadm join`, if they need it.
+///
+/// kubeadm has started the emulated release, and not the one that emulates it. After a retry, the
+/// components of the earlier attempt keep running, and have not read the new keys and files.
+pub(crate) fn after_setup(host: &Host, emulation: Option<Emulation>, is_retry: bool) -> Vec<Step> {
+    if emulation.is_none() && !is_retry {
+        return Vec::new();
+    }
     // kubeadm has just written the manifests without a label, so any value is new.
-    let mut steps = replace_processes(host, &Component::ALL, "setup");
+    let mut steps = replace_processes(host, &Component::ALL, "setup", emulation.as_ref());
     steps.push(until_ready(host));
     steps
 }
 
-fn replace_processes(host: &Host, components: &[Component], occasion: &str) -> Vec<Step> {
+fn replace_processes(
+    host: &Host,
+    components: &[Component],
+    occasion: &str,
+    emulation: Option<&Emulation>,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut processes = Vec::new();
     for &component in components {
         let manifest = component.manifest();
-        steps.push(ManifestEdit::restart(component, occasion).step(host));
+        let mut edit = ManifestEdit::restart(component, occasion);
+        if emulation.is_some() {
+            edit = edit.with_emulation(emulation.cloned());
+        }
+        steps.push(edit.step(host));
         processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
     }
     steps.push(wait(host, REPLACED, "the components have new processes", processes));

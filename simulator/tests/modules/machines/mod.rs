@@ -10,6 +10,7 @@ mod removals;
 mod runtime;
 mod shared;
 mod simulation;
+mod soak;
 mod stacked;
 mod untrusted;
 mod upgrades;

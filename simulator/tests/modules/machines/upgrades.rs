@@ -19,8 +19,8 @@ use crate::{sweep, text};
 
 pub(super) const OLD: &str = "1.34.1";
 pub(super) const NEW: &str = "1.35.0";
-const NODES: [&str; 4] = ["cp0", "cp1", "worker0", "worker1"];
-const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
+pub(super) const NODES: [&str; 4] = ["cp0", "cp1", "worker0", "worker1"];
+pub(super) const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
 const POSTPONED: &str = "Kubernetes upgrade is postponed";
 /// A part of the command that upgrades the components.
 const KUBEADM_UPGRADE: &str = "--certificate-renewal";
@@ -49,7 +49,7 @@ impl Cluster {
     }
 
     /// Returns a cluster whose upgrade has stopped at a component that keeps exiting.
-    async fn failed_at(node: &str, component: &'static str) -> Cluster {
+    pub(super) async fn failed_at(node: &str, component: &'static str) -> Cluster {
         let cluster = Cluster::before_upgrade().await;
         let broken = (node.to_owned(), component);
         cluster.simulation.kubernetes(|faults| faults.broken_by_upgrade.push(broken));
@@ -60,24 +60,24 @@ impl Cluster {
         cluster
     }
 
-    fn has_binary(&self, node: &str, name: &str, version: &str) -> bool {
+    pub(super) fn has_binary(&self, node: &str, name: &str, version: &str) -> bool {
         read(&self.host(node), &format!("/usr/local/bin/{name}")).contains(version)
     }
 
     /// Counts the steps that a node has run, and that contain `part`.
-    fn runs_of(&self, node: &str, part: &str) -> usize {
+    pub(super) fn runs_of(&self, node: &str, part: &str) -> usize {
         self.host(node).world().done.iter().filter(|op| op.to_string().contains(part)).count()
     }
 
     /// Applies, and asserts that everything has the version, and that nothing is left to do.
-    async fn reach(&self, version: &str, hcl: &str, nodes: &[&str]) {
+    pub(super) async fn reach(&self, version: &str, hcl: &str, nodes: &[&str]) {
         self.apply(hcl).await.unwrap();
         self.assert_at(version, nodes);
         assert_eq!(self.bench.plan(hcl).await.steps, NONE);
     }
 
     #[track_caller]
-    fn assert_at(&self, version: &str, nodes: &[&str]) {
+    pub(super) fn assert_at(&self, version: &str, nodes: &[&str]) {
         for node in nodes {
             for name in ["kubeadm", "kubelet", "kubectl"] {
                 assert!(self.has_binary(node, name, version), "{name} on {node}");
@@ -135,7 +135,7 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
     assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
     assert_contains(&text(&planned.diagnostics), "renews kubeadm's certificates");
     let staging = planned.steps.iter().take_while(|step| !step.contains(KUBEADM_UPGRADE));
-    assert_eq!(staging.filter(|step| step.contains("images pull")).count(), NODES.len());
+    assert_eq!(staging.filter(|step| step.contains("any missing image")).count(), NODES.len());
 
     cluster.assert_at(NEW, &NODES);
     // kubeadm's own health checks fail without a CNI.
@@ -348,4 +348,64 @@ async fn upgrade_is_resumed_after_each_step_within_a_round_trip() {
         assert!(cluster.host("cp0").world().fault.is_none());
         cluster.resume_upgrade().await;
     }
+}
+
+/// Returns the answer of an API server whose webhook for pods has lost its Service.
+fn rejection() -> Reply {
+    let body = br#"{"message": "failed calling webhook \"policy.example\": service not found"}"#;
+    Reply::Http { status: 500, body: body.as_slice().into() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn rejected_write_stops_only_an_upgrade_that_has_not_begun() {
+    for write in ["CreateMirrorPod", r#""Update":"/apis"#] {
+        let cluster = Cluster::before_upgrade().await;
+        cluster.simulation.kubernetes(|api| api.replies.push(("cp0", write, rejection())));
+        assert_fails(cluster.apply(&at(NEW)).await, &["would reject", "webhook policy.example"]);
+        assert_eq!(cluster.fakes.steps(), 0, "{write}");
+    }
+    let cluster = Cluster::failed_at("cp1", "kube-scheduler").await;
+    cluster.simulation.kubernetes(|api| api.replies.push(("cp0", "CreateMirrorPod", rejection())));
+    cluster.resume_upgrade().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn dry_run_without_an_answer_is_a_warning() {
+    let cluster = Cluster::before_upgrade().await;
+    let timeout = ("cp1", "CreateMirrorPod", Reply::failed("the request timed out"));
+    cluster.simulation.kubernetes(|api| api.replies.push(timeout));
+    let warnings = text(&cluster.bench.apply(&at(NEW)).await.diagnostics);
+    assert_contains(&warnings, "for pod/kube-apiserver-cp1 and 2 more: the request timed out");
+    cluster.assert_at(NEW, &NODES);
+}
+
+#[tokio::test(start_paused = true)]
+async fn skipped_phases_and_ignored_checks_hold_for_an_upgrade() {
+    let without_addons = |version| {
+        let inputs = "skip_phases = [\"addon\"]\nignore_preflight_errors = [\"ImagePull\"]";
+        at(version).replace("encryption_keys", &format!("{inputs}\nencryption_keys"))
+    };
+    let cluster = Cluster::create(&without_addons(OLD)).await;
+    let steps = cluster.bench.apply(&without_addons(NEW)).await.steps;
+    let upgrades = Vec::from_iter(steps.iter().filter(|step| step.contains("kubeadm upgrade")));
+    assert_contains(upgrades[0], "CoreDNSUnsupportedPlugins,CoreDNSMigration");
+    for step in upgrades {
+        assert!(step.contains("addon") && step.contains("=ImagePull"), "{step}");
+    }
+    assert!(!steps.concat().contains("kube-proxy"));
+}
+
+/// `adopt` makes the same comparison.
+#[tokio::test(start_paused = true)]
+async fn probe_that_a_hand_edit_of_the_bind_address_has_kept_is_no_drift() {
+    let cluster = Cluster::before_upgrade().await;
+    let scheduler = r#"scheduler = { extraArgs = { bind-address = "0.0.0.0" } }, apiServer"#;
+    let hcl = at(OLD).replace("apiServer", scheduler);
+    let probed_on_loopback = read(&cluster.host("cp0"), SCHEDULER);
+    cluster.apply(&hcl).await.unwrap();
+    assert!(!read(&cluster.host("cp0"), SCHEDULER).contains("127.0.0.1"));
+    let flag = "    - kube-scheduler\n    - --bind-address=0.0.0.0\n";
+    let edited = probed_on_loopback.replace("    - kube-scheduler\n", flag);
+    cluster.host("cp0").put(SCHEDULER, 0o600, edited.as_bytes());
+    assert_eq!(cluster.bench.plan(&hcl).await.steps, NONE);
 }

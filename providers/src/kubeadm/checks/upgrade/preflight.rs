@@ -2,19 +2,23 @@
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
-use quorate_engine::world::{Host, Look, Query, Reply, join_all};
+use quorate_engine::world::{Host, Look, NodeEffect, Query, Reply, Step, join_all};
 
-use super::removed_apis;
-use super::start::{check_healthy, version_before_start};
+use super::start::{Origin, check_healthy, version_before_start};
+use super::{alpha_gates, edited_addons, removed_apis, writes};
 use crate::attrs;
 use crate::host::facts::Facts;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::observe::health::PartReadiness;
 use crate::kubeadm::resource::cluster::{ControlPlaneAttrs, KIND as CLUSTER};
+use crate::kubeadm::resource::node_config::soak::starts_emulation;
 use crate::kubeadm::resource::node_config::version_checks::{check_skew, list, parse};
-use crate::kubeadm::resource::node_config::versions::{NodeVersions, upgrades_components};
+use crate::kubeadm::resource::node_config::versions::{
+    NodeVersions, UpgradeGoal, upgrades_components,
+};
 use crate::kubeadm::resource::readiness::NewNode;
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::status::{Kubernetes, ReportedNode};
 
 /// Returns the errors and warnings about the upgrades of a plan. A plan without one asks nothing.
@@ -36,7 +40,9 @@ struct Upgrade<'p> {
     cluster: &'p Proposed<'p>,
     /// The `kubeadm_node` objects of the nodes that are set up.
     nodes: Vec<(&'p Proposed<'p>, NodeVersions)>,
+    /// The version that all nodes should behave like.
     to: KubernetesVersion,
+    goal: UpgradeGoal,
 }
 
 impl<'p> Upgrade<'p> {
@@ -50,7 +56,7 @@ impl<'p> Upgrade<'p> {
             .filter(|object| object.addr.module == cluster.addr.module)
             .filter(|object| &*object.addr.block.kind == "kubeadm_node")
             .filter_map(|node| Some((node, NodeVersions::of(node.before?)?)));
-        Some(Upgrade { cluster, nodes: nodes.collect(), to })
+        Some(Upgrade { cluster, nodes: nodes.collect(), to, goal: UpgradeGoal::of(cluster.after)? })
     }
 
     /// Refuses a kubelet that would not start on its host. It would be rolled back, but only after
@@ -94,19 +100,39 @@ impl<'p> Upgrade<'p> {
     }
 
     async fn check_cluster(&self, look: &dyn Look) -> Vec<Diagnostic> {
-        let of_nodes = self.nodes.iter().flat_map(|(node, _)| node.steps);
-        let steps =
-            self.cluster.steps.iter().chain(of_nodes).filter(|step| upgrades_components(step));
-        let upgraded: Vec<Host> = steps.filter_map(|step| step.host.clone()).collect();
-        if upgraded.is_empty() {
-            return Vec::new();
-        }
+        let upgraded = self.hosts_with(upgrades_components);
         let mut findings = Vec::new();
+        if Emulation::declared(self.cluster.after).is_some() {
+            let restarts =
+                |step: &Step| step.effects.iter().any(|it| matches!(it, NodeEffect::Restart(_)));
+            if !self.hosts_with(restarts).is_empty() {
+                findings.extend(alpha_gates::check(look, self.cluster.after).await);
+            }
+        }
+        if upgraded.is_empty() && self.hosts_with(starts_emulation).is_empty() {
+            return findings;
+        }
         if self.changes_minor_version() {
             findings.extend(removed_apis::warnings(look, &upgraded, self.to).await);
         }
-        findings.extend(self.check_start(look).await.err());
+        if let Some(host) = upgraded.first() {
+            findings.extend(edited_addons::warning(look, host, self.cluster.after).await);
+        }
+        // An upgrade that has begun can only go on, so nothing that follows may stop it.
+        let versions = self.nodes.iter().map(|(_, versions)| versions);
+        let Some(from) = version_before_start(versions, self.goal) else { return findings };
+        match self.check_start(look, &from).await {
+            Ok(()) => findings.extend(writes::check(look, self.cluster.after, self.goal).await),
+            Err(error) => findings.push(error),
+        }
         findings
+    }
+
+    /// Returns the hosts of the steps that match.
+    fn hosts_with(&self, matches: impl Fn(&Step) -> bool) -> Vec<Host> {
+        let of_nodes = self.nodes.iter().flat_map(|(node, _)| node.steps);
+        let steps = self.cluster.steps.iter().chain(of_nodes).filter(|step| matches(step));
+        steps.filter_map(|step| step.host.clone()).collect()
     }
 
     fn changes_minor_version(&self) -> bool {
@@ -117,9 +143,7 @@ impl<'p> Upgrade<'p> {
 
     /// Completes [`super::start`] with the health of the control plane, and with the kubelets that
     /// Quorate does not manage.
-    async fn check_start(&self, look: &dyn Look) -> Result<(), Diagnostic> {
-        let versions = self.nodes.iter().map(|(_, versions)| versions);
-        let Some(from) = version_before_start(versions, self.to) else { return Ok(()) };
+    async fn check_start(&self, look: &dyn Look, from: &Origin) -> Result<(), Diagnostic> {
         let Some(control_plane) = self.control_plane() else { return Ok(()) };
         let control_plane = control_plane.query(look, look, &|_| true).await;
         let mut problems: Vec<String> =
@@ -130,7 +154,7 @@ impl<'p> Upgrade<'p> {
         check_healthy(&problems, from)?;
         let objects = control_plane.objects().iter();
         let kubelets = objects.filter_map(|node| Some((&*node.name, node.version.as_deref()?)));
-        check_skew(kubelets, from, self.to)
+        check_skew(kubelets, from.version, self.goal.release())
     }
 
     /// Returns the cluster without its workers.

@@ -7,14 +7,16 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
+use quorate_engine::world::ReleaseSwitch;
 
 use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::cluster::{Captured, ControlPlaneAttrs, KIND as CLUSTER};
 use crate::kubeadm::resource::join::is_worker;
+use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::resource::node_config::version_checks::{self, parse};
-use crate::kubeadm::resource::node_config::versions::NodeVersions;
+use crate::kubeadm::resource::node_config::versions::{NodeVersions, UpgradeGoal};
 
 type Object<'p> = &'p ScheduledObject<'p>;
 
@@ -22,12 +24,20 @@ type Object<'p> = &'p ScheduledObject<'p>;
 pub(crate) struct UpgradeStart<'p> {
     /// The address of the `kubeadm_cluster`.
     pub cluster: &'p InstanceAddr,
-    /// The version that the control plane runs.
-    pub from: KubernetesVersion,
+    /// What the control plane runs.
+    pub from: Origin,
     /// The declared version.
     pub to: KubernetesVersion,
     /// The objects of the cluster's module.
     objects: Vec<Object<'p>>,
+}
+
+/// What a control plane runs before an upgrade.
+pub(crate) struct Origin {
+    /// The version that it behaves like.
+    pub version: KubernetesVersion,
+    /// The inputs with which it stays as it is, for advice.
+    pub inputs: String,
 }
 
 impl<'p> UpgradeStart<'p> {
@@ -39,12 +49,12 @@ impl<'p> UpgradeStart<'p> {
     }
 
     fn of(plan: &'p ScheduledPlan<'p>, cluster: Object<'p>) -> Option<UpgradeStart<'p>> {
-        let to = declared_version(cluster)?;
+        let goal = UpgradeGoal::of(cluster.after?)?;
         let mut objects: Vec<Object<'p>> = plan.objects.iter().collect();
         objects.retain(|object| object.addr.module == cluster.addr.module);
         let nodes: Vec<_> = objects.iter().copied().filter_map(node_versions).collect();
-        let from = version_before_start(nodes.iter(), to)?;
-        Some(UpgradeStart { cluster: cluster.addr, from, to, objects })
+        let from = version_before_start(nodes.iter(), goal)?;
+        Some(UpgradeStart { cluster: cluster.addr, from, to: goal.release(), objects })
     }
 
     /// Refuses the start if a node is not fit for it, or if the plan changes the nodes or has
@@ -80,8 +90,8 @@ impl<'p> UpgradeStart<'p> {
             crate::kubeadm::resource::node_config::version_checks::list(&changes)
         );
         let help = format!(
-            "First apply these changes with `kubernetes_version = \"{from}\"`. Then set it to \
-             \"{to}\", and apply again."
+            "First apply these changes with {}. Then upgrade in a second apply.",
+            from.inputs
         );
         let summary = "Cannot combine a Kubernetes upgrade with other changes";
         Err(Diagnostic::error(summary, detail).help(help))
@@ -104,12 +114,10 @@ impl<'p> UpgradeStart<'p> {
     /// A node that is left out may be down, and would keep the cluster half upgraded.
     fn check_control_plane_is_covered(&self) -> Result<(), Diagnostic> {
         let mut problems = Vec::new();
-        for object in self.objects.iter().filter(|object| !object.is_planned) {
-            if node_versions(object).is_some_and(|versions| versions.components.is_some()) {
-                problems.push(format!("{} is unreachable or excluded", node_name(object)));
-            }
+        for object in self.objects.iter().filter(|object| is_left_out(object)) {
+            problems.push(format!("{} is unreachable or excluded", node_name(object)));
         }
-        check_healthy(&problems, self.from)
+        check_healthy(&problems, &self.from)
     }
 
     /// Includes a worker that is off, with the version that the state records.
@@ -120,34 +128,40 @@ impl<'p> UpgradeStart<'p> {
             .filter_map(|object| Some((node_name(object), node_versions(object)?.kubelet?)))
             .collect();
         let kubelets = kubelets.iter().map(|(name, version)| (*name, version.as_str()));
-        version_checks::check_skew(kubelets, self.from, self.to)
+        version_checks::check_skew(kubelets, self.from.version, self.to)
     }
 }
 
-/// Returns the version of a control plane with these `nodes`, if it is behind the `wanted` one and
-/// no node has begun the upgrade.
+/// Returns what a control plane with these `nodes` runs, if it is behind the `goal` and no node has
+/// begun the upgrade.
 pub(crate) fn version_before_start<'n>(
     nodes: impl Iterator<Item = &'n NodeVersions>,
-    wanted: KubernetesVersion,
-) -> Option<KubernetesVersion> {
+    goal: UpgradeGoal,
+) -> Option<Origin> {
     let mut running = Vec::new();
+    let mut is_soaking = false;
     for node in nodes {
-        if node.has_begun(&wanted.to_string()) {
+        if node.is_underway(goal) {
             return None;
         }
+        is_soaking |= node.is_soaking();
         running.extend(parse(node.components.as_deref()));
     }
     // Advice to return to any other version would be refused as a downgrade.
-    let newest = running.into_iter().max_by_key(|version| (version.minor(), version.patch()))?;
-    wanted.is_ahead_of(newest).then_some(newest)
+    let version = running.into_iter().max_by_key(|version| (version.minor(), version.patch()))?;
+    let inputs = match goal {
+        UpgradeGoal::Soak(_) => {
+            format!("`kubernetes_version = \"{version}\"` and no `emulated_version`")
+        }
+        UpgradeGoal::Complete(_) if is_soaking => format!("`emulated_version = \"{version}\"`"),
+        UpgradeGoal::Complete(_) => format!("`kubernetes_version = \"{version}\"`"),
+    };
+    goal.release().is_ahead_of(version).then_some(Origin { version, inputs })
 }
 
 /// Refuses to start an upgrade from the version `from` while the control plane has `problems`. Each
 /// node stops in turn, and a gate could not tell an old fault from one of the new release.
-pub(crate) fn check_healthy(
-    problems: &[String],
-    from: KubernetesVersion,
-) -> Result<(), Diagnostic> {
+pub(crate) fn check_healthy(problems: &[String], from: &Origin) -> Result<(), Diagnostic> {
     if problems.is_empty() {
         return Ok(());
     }
@@ -156,11 +170,47 @@ pub(crate) fn check_healthy(
         crate::kubeadm::resource::node_config::version_checks::list(problems)
     );
     let help = help!(
-        "Run `{}` for the causes. To repair or replace a node with an apply, keep \
-         `kubernetes_version = \"{from}\"` until that is done.",
-        Quorate::Status
+        "Run `{}` for the causes. To repair or replace a node with an apply, keep {} until that \
+         is done.",
+        Quorate::Status,
+        from.inputs.as_str()
     );
     Err(Diagnostic::error("Control plane is not healthy enough to upgrade", detail).help(help))
+}
+
+/// Refuses the rollback of a soak period while a control plane node cannot be read. It may be the
+/// only one that shows that the new release has run without emulation.
+pub(crate) fn check_rollbacks<'p>(plan: &'p ScheduledPlan<'p>) -> Vec<Diagnostic> {
+    let mut errors = Vec::new();
+    for cluster in plan.objects.iter().filter(|object| object.kind() == CLUSTER) {
+        let module = plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
+        let steps = module.clone().flat_map(|object| object.steps());
+        let mut switches = steps.filter_map(|(_, step)| release_switch(step));
+        let Some(rollback) = switches.find(|switch| switch.emulated.is_none()) else { continue };
+        let unread = Vec::from_iter(module.filter(|object| is_left_out(object)).map(node_name));
+        if unread.is_empty() {
+            continue;
+        }
+        let ReleaseSwitch { from, to, .. } = rollback;
+        let detail = format!(
+            "These control plane nodes are unreachable or excluded, and may have run {from} \
+             without emulation: {}. Nothing was changed.",
+            unread.join(", ")
+        );
+        let help = format!(
+            "Start them, or remove them from `nodes`. To make other changes first, keep \
+             `kubernetes_version = \"{from}\"` and `emulated_version = \"{to}\"`."
+        );
+        let error = Diagnostic::error("Cannot roll back without all control plane nodes", detail);
+        errors.push(error.help(help));
+    }
+    errors
+}
+
+/// Returns true for the `kubeadm_node` of a control plane node that the plan has not read.
+fn is_left_out(object: &ScheduledObject<'_>) -> bool {
+    !object.is_planned
+        && node_versions(object).is_some_and(|versions| versions.components.is_some())
 }
 
 /// Refuses to rebuild a lost control plane with a version that cannot use the data in etcd.

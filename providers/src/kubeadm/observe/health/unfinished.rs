@@ -5,7 +5,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 
 use crate::host::node_programs::KUBELET;
-use crate::kubeadm::commands::backup::{CHANGE_DIR, UpgradeStage, backup_of};
+use crate::kubeadm::commands::backup::{CHANGE_DIR, COMMITMENT, UpgradeStage, backup_of};
 use crate::kubeadm::commands::programs;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::{KUBELET_CONFIG, MANIFEST, STOPPED};
@@ -20,19 +20,26 @@ pub struct UnfinishedChanges {
     pub(crate) components_from: Option<String>,
     /// The old version of a half-upgraded kubelet.
     pub(crate) kubelet_from: Option<String>,
+    /// The release in the node's [`COMMITMENT`].
+    pub(crate) committed_to: Option<String>,
 }
 
 impl UnfinishedChanges {
     /// Reads a host. That takes one round trip if nothing is unfinished.
     pub(crate) async fn read(caller: &Caller) -> Result<UnfinishedChanges, WorldError> {
-        let paths = [UpgradeStage::Components, UpgradeStage::Kubelet].map(UpgradeStage::record);
+        let paths = [
+            UpgradeStage::Components.record(),
+            UpgradeStage::Kubelet.record(),
+            COMMITMENT.to_owned(),
+        ];
         let (records, directory, is_stopped) = tokio::try_join!(
             programs::texts(caller, &paths),
             programs::ask(caller, vec![Query::Directory { path: CHANGE_DIR.to_owned() }]),
             caller.exists(STOPPED),
         )?;
         let mut unfinished = UnfinishedChanges::default();
-        if let [components, kubelet] = &records[..] {
+        if let [components, kubelet, commitment] = &records[..] {
+            unfinished.committed_to = reported_version(commitment);
             unfinished.components_from = reported_version(components);
             unfinished.kubelet_from = reported_version(kubelet);
         }

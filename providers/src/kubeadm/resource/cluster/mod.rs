@@ -45,6 +45,7 @@ use crate::kubeadm::observe::capture::{
     self, CaptureRequest, CaptureSummary, CaptureVerdict, NodeReply, ObservedNode,
 };
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
+use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::{CA, Capture, ControlPlaneKeys, encryption_destination};
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
@@ -122,6 +123,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         [
             ControlPlaneAttrs::schema(),
             DeclaredAttrs::schema(),
+            EmulationAttrs::schema(),
             Options::schema(),
             Captured::schema(),
             EncryptionAttrs::schema(),

@@ -31,8 +31,10 @@ use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::observe::capture::{
     self, CaptureRequest, CaptureSummary, CaptureVerdict, ObservedNode,
 };
+use crate::kubeadm::resource::node_config::soak;
 use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::paths::INIT_CONFIG;
 use crate::kubeadm::spec::version::{is_behind, release_of};
@@ -284,6 +286,12 @@ impl ClusterCase<'_> {
         let Some(host) = self.wanted.nodes.get(name).map(|node| &node.host) else { return Ok(()) };
         let is_rebuild = self.captured.is_some();
         let is_retry = self.request.in_flight;
+        let emulation = Emulation::declared(self.request.proposed);
+        if let Some(emulation) = &emulation
+            && !is_rebuild
+        {
+            return Err(soak::new_cluster(emulation));
+        }
         let facts = facts(self.request.config, name);
         let version = initial_version(self.request.config, self.prior, name);
         if version.is_none() && facts.is_some_and(|facts| !facts.are_unread()) {
@@ -352,9 +360,7 @@ impl ClusterCase<'_> {
             let upload = ["kubeadm", "init", "phase", "upload-config", "kubeadm", "--config"];
             planned.steps.push(node::command(host, &[&upload[..], &[INIT_CONFIG]].concat()));
         }
-        if is_retry {
-            planned.steps.extend(restart::after_repeated_setup(host));
-        }
+        planned.steps.extend(restart::after_setup(host, emulation, is_retry));
         // While this file exists, the next plan takes `kubeadm init` to be interrupted.
         planned.steps.push(files::remove(host, INIT_CONFIG));
         planned.notes.push(if is_rebuild {
@@ -532,6 +538,7 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
         release_of(&version)?;
     }
     Declared::check(config)?;
+    soak::check_config(config)?;
     Declared::of(config)?
         .check_kubelet_fields(declared_version(config).as_deref().and_then(minor_of))
 }

@@ -36,7 +36,9 @@ use crate::host::leftovers::KubeadmFiles;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
+use crate::kubeadm::commands::phases::{Procedure, SkippedPhases};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
@@ -469,7 +471,8 @@ impl JoinAttrs {
         steps.push(node::write(host, discovery::PATH, Content::Unknown));
         steps.push(node::enable_kubelet(host));
         let has_leftovers = is_retry || rejoin.is_some();
-        steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &[], has_leftovers));
+        let skipped = SkippedPhases::of(cluster_of(request.config)).in_procedure(Procedure::Join);
+        steps.push(options.kubeadm(host, ["join", JOIN_CONFIG], &skipped, has_leftovers));
         steps.push(node::follow_pod_range(host, &self.node_name));
         steps.push(files::remove(host, discovery::PATH));
         steps.push(files::remove(host, JOIN_CONFIG));
@@ -479,9 +482,8 @@ impl JoinAttrs {
         }
         if is_control_plane {
             steps.push(restart::until_ready(host));
-            if is_retry {
-                steps.extend(restart::after_repeated_setup(host));
-            }
+            let emulation = Emulation::declared(cluster_of(request.config));
+            steps.extend(restart::after_setup(host, emulation, is_retry));
         }
         planned.steps = steps;
         Ok(())

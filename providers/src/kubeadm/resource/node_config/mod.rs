@@ -12,8 +12,9 @@
 mod encryption;
 pub(crate) mod installation;
 mod plan;
+pub(crate) mod soak;
 mod steps;
-mod upgrade_stages;
+pub(crate) mod upgrade_stages;
 pub(crate) mod version_checks;
 pub(crate) mod versions;
 pub(crate) mod waits;
@@ -38,6 +39,7 @@ use crate::kubeadm::observe::drift::{self, NodeDrift};
 use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
+use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::{attrs, import_id, rules};
 
@@ -119,7 +121,12 @@ pub struct KubeadmNode;
 
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let about = "The settings and certificates of a node that kubeadm has set up.";
-    Schema::new("kubeadm_node", 0, about, [NodeAttrs::schema(), DeclaredAttrs::schema()].concat())
+    Schema::new(
+        "kubeadm_node",
+        0,
+        about,
+        [NodeAttrs::schema(), DeclaredAttrs::schema(), EmulationAttrs::schema()].concat(),
+    )
 });
 
 impl Resource for KubeadmNode {

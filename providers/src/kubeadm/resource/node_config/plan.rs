@@ -9,6 +9,7 @@ use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 
 use super::encryption::{self, KeyInstallation};
+use super::soak::{self, Emulations};
 use super::steps::{Procedure, Reconfiguration};
 use super::versions::{self, NodeVersions};
 use super::{NodeAttrs, RENEW_ONLY, SCHEMA, installation, version_checks, waits};
@@ -22,6 +23,7 @@ use crate::kubeadm::observe::other_pods;
 use crate::kubeadm::observe::reading::KUBELET;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
@@ -38,6 +40,7 @@ struct NodeCase<'a> {
     condition: NodeCondition,
     /// True if the plan ignores the configuration and repairs no drift.
     is_renewal_only: bool,
+    emulations: Emulations,
 }
 
 /// Plans the settings, repairs and renewals of one node. A host that kubeadm has not set up yet
@@ -45,6 +48,7 @@ struct NodeCase<'a> {
 pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let seen = NodeAttrs::of(request.prior.or(request.found).unwrap_or(&Value::NULL));
     let wanted = Declared::known(request.proposed)?;
+    let is_renewal_only = request.config.attr(RENEW_ONLY).is_some();
     let mut case = NodeCase {
         request,
         node: NodeAttrs::read(request.proposed)?,
@@ -52,7 +56,8 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         wanted,
         drift: seen.drift().unwrap_or_default(),
         condition: seen.condition().unwrap_or(NodeCondition::HEALTHY),
-        is_renewal_only: request.config.attr(RENEW_ONLY).is_some(),
+        is_renewal_only,
+        emulations: emulations(request, is_renewal_only),
     };
     // The refresh of a replaced object has read the old host.
     let running = if request.replaced.is_some() { None } else { seen.running() };
@@ -95,6 +100,17 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         planned.after = attrs::with_unknown(&settled, &SCHEMA, &[Names::<NodeAttrs>::running]);
     }
     Ok(planned)
+}
+
+fn emulations(request: &PlanRequest<'_>, is_renewal_only: bool) -> Emulations {
+    let Some(versions) = request.prior.or(request.found).and_then(NodeVersions::of) else {
+        return Emulations::default();
+    };
+    if is_renewal_only || versions.components.is_none() {
+        return Emulations::kept(&versions);
+    }
+    let wanted = versions::wanted_version(request.proposed);
+    Emulations::wanted(&versions, Emulation::declared(request.proposed), wanted.as_deref())
 }
 
 impl NodeCase<'_> {
@@ -162,6 +178,7 @@ impl NodeCase<'_> {
             recorded: &self.recorded,
             wanted: &self.wanted,
             work: &work,
+            emulations: &self.emulations,
             is_renewal_only: self.is_renewal_only,
             cluster_version: self.cluster_version(running),
             is_serving: !self.condition.is_unready,
@@ -209,6 +226,7 @@ impl NodeCase<'_> {
             planned.warnings.extend(self.unchecked_warning());
             planned.warnings.extend(self.encryption_warning(running));
             planned.warnings.extend(installation::override_warning(self.request, &self.condition));
+            self.add_release_switch(&mut work);
             self.add_drift(&mut work, notes);
             self.add_keys(running, &mut work, notes)?;
             if let Some(version) = installation::needed(self.request, running, &self.condition) {
@@ -253,6 +271,8 @@ impl NodeCase<'_> {
             planned.warnings.extend(warning);
             return Ok(());
         }
+        let emulation = Emulation::declared(self.request.proposed);
+        soak::check_node(&self.node.node_name, &versions, emulation.as_ref(), &wanted)?;
         version_checks::check_node(&self.node.node_name, &versions, &wanted)
             .map_err(|error| Refusal::of(Names::<NodeAttrs>::kubernetes_version, error))
     }
@@ -356,6 +376,22 @@ impl NodeCase<'_> {
             *work = Reconfiguration::default();
             work.reconfigure_kubelet();
         }
+    }
+
+    /// Adds the start or the rollback of a soak period. It needs no kubeadm, so no obstacle counts.
+    fn add_release_switch(&self, work: &mut Reconfiguration) {
+        // The upgrade replaces the manifests anyway, and a change would postpone it.
+        if Emulation::declared(self.request.proposed).is_none() && self.awaits_new_components() {
+            return;
+        }
+        let components = Component::ALL.into_iter();
+        work.restarted.extend(components.filter(|it| self.emulations.switch(*it).is_some()));
+    }
+
+    fn awaits_new_components(&self) -> bool {
+        let Some(versions) = self.request.prior.and_then(NodeVersions::of) else { return false };
+        self.declared_version()
+            .is_some_and(|wanted| is_behind(versions.components.as_deref(), &wanted))
     }
 
     /// Adds the encryption configuration, if the API server may have other keys than it should.

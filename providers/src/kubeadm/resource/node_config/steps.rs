@@ -14,10 +14,11 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::provider::{Refusal, Rollback};
-use quorate_engine::world::{Content, Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 use serde_json::{Value as Json, json};
 
 use super::encryption::KeyInstallation;
+use super::soak::Emulations;
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, installation, upgrade_stages};
 use crate::host::{files, unit};
@@ -118,6 +119,7 @@ pub(crate) struct Procedure<'a> {
     pub recorded: &'a Declared,
     pub wanted: &'a Declared,
     pub work: &'a Reconfiguration,
+    pub(super) emulations: &'a Emulations,
     pub is_renewal_only: bool,
     /// The version that the ConfigMaps must keep, if an upgrade has not reached this node yet.
     pub cluster_version: Option<String>,
@@ -268,8 +270,7 @@ impl Procedure<'_> {
             if work.regenerated.contains(&component) {
                 steps.push(self.kubeadm(&["init", "phase", "control-plane", component.phase()]));
             }
-            steps
-                .push(ManifestEdit::restart(component, &format!("change {}", self.now)).step(host));
+            steps.push(self.restart(component));
         }
         let declared = self.wanted.cluster_fields();
         let mut awaited = work.restarted.clone();
@@ -293,6 +294,24 @@ impl Procedure<'_> {
             steps.extend(self.upload(self.wanted)?);
         }
         Ok(steps)
+    }
+
+    /// Restarts a component, with the release that it should run.
+    fn restart(&self, component: Component) -> Step {
+        let mut edit = ManifestEdit::restart(component, &format!("change {}", self.now));
+        let next = self.emulations.next(component);
+        let switch = self.emulations.switch(component);
+        // A manifest that kubeadm has just generated emulates nothing.
+        let is_regenerated = self.work.regenerated.contains(&component);
+        let needs_edit = if is_regenerated { next.is_some() } else { switch.is_some() };
+        if needs_edit {
+            edit = edit.with_emulation(next);
+        }
+        let step = edit.step(self.host());
+        match switch {
+            Some(switch) => step.with_effect(NodeEffect::SwitchRelease(switch)),
+            None => step,
+        }
     }
 
     /// Returns the steps that put the backups back after a failed change, and restart the programs

@@ -5,7 +5,7 @@ use quorate_engine::world::{Content, Host, Op, Step};
 use super::waits;
 use crate::host::files;
 use crate::host::steps::script;
-use crate::kubeadm::commands::backup::{self, UPGRADE_DIR, UpgradeStage};
+use crate::kubeadm::commands::backup::{self, COMMITMENT, UPGRADE_DIR, UpgradeStage};
 use crate::kubeadm::commands::{binaries, node};
 use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
@@ -84,6 +84,13 @@ impl UpgradeStage {
         }
         steps
     }
+}
+
+/// Records on a control plane node that the soak period ends, and that `release` may run without
+/// emulation from now on.
+pub(crate) fn commit(host: &Host, release: &str) -> [Step; 2] {
+    let record = node::write(host, COMMITMENT, Content::Plain(release.as_bytes().into()));
+    [files::private_dir(host, UPGRADE_DIR), record]
 }
 
 /// Returns the steps after which the old kubeadm can regenerate a half-upgraded node.

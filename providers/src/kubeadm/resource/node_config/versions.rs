@@ -1,14 +1,19 @@
 //! The versions of a node. A node only notices that it is behind: `rollout/upgrade.rs` sees all
 //! nodes, and has the steps.
 
+use std::collections::BTreeMap;
+
 use quorate_engine::plan::ScheduledObject;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::value::Value;
 use quorate_engine::world::{NodeEffect, Reply, Step};
 
+use super::soak::starts_emulation;
 use super::{NodeAttrs, waits};
+use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::observe::condition::NodeCondition;
-use crate::kubeadm::spec::version::is_behind;
+use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::version::{is_behind, release_of};
 
 /// The versions of a node, such as `1.34.3`. A part that is half upgraded has its old version.
 pub(crate) struct NodeVersions {
@@ -23,6 +28,36 @@ pub(crate) struct NodeVersions {
     pub is_unfinished: bool,
     /// The same for its kubelet.
     pub is_kubelet_unfinished: bool,
+    /// The release of each component that only emulates the version in `components`, by name.
+    pub emulating: BTreeMap<String, String>,
+    /// The release for which the soak period has ended, until this node has that release.
+    pub committed_to: Option<String>,
+    /// Says, as a clause, what shows that a later minor version has run without emulation.
+    pub unemulated: Option<String>,
+}
+
+/// The release that a control plane is upgraded to.
+#[derive(Clone, Copy)]
+pub(crate) enum UpgradeGoal {
+    /// Everything gets it.
+    Complete(KubernetesVersion),
+    /// Only the components get it, and emulate the previous one.
+    Soak(KubernetesVersion),
+}
+
+impl UpgradeGoal {
+    /// Reads a `kubeadm_cluster` or a `kubeadm_node`.
+    pub fn of(object: &Value) -> Option<UpgradeGoal> {
+        match Emulation::declared(object) {
+            Some(emulation) => release_of(&emulation.release).ok().map(UpgradeGoal::Soak),
+            None => release_of(&wanted_version(object)?).ok().map(UpgradeGoal::Complete),
+        }
+    }
+
+    pub fn release(self) -> KubernetesVersion {
+        let (UpgradeGoal::Complete(release) | UpgradeGoal::Soak(release)) = self;
+        release
+    }
 }
 
 impl NodeVersions {
@@ -38,14 +73,31 @@ impl NodeVersions {
             addons: upgrade.addons,
             is_unfinished: upgrade.is_unfinished,
             is_kubelet_unfinished: upgrade.is_kubelet_unfinished,
+            emulating: running.emulating.unwrap_or_default(),
+            committed_to: upgrade.committed_to,
+            unemulated: upgrade.unemulated,
         })
     }
 
     /// Returns true for a control plane node that has anything of the `wanted` version.
     pub fn has_begun(&self, wanted: &str) -> bool {
         self.is_unfinished
+            || self.committed_to.is_some()
             || self.components.as_deref() == Some(wanted)
             || self.config_map.as_deref() == Some(wanted)
+    }
+
+    /// Returns true for a control plane node that has taken a step toward a `goal`.
+    pub fn is_underway(&self, goal: UpgradeGoal) -> bool {
+        match goal {
+            UpgradeGoal::Complete(release) => self.has_begun(&release.to_string()),
+            UpgradeGoal::Soak(_) => self.is_soaking(),
+        }
+    }
+
+    /// Returns true from the start of a soak period until the node has the new release, or the old.
+    pub fn is_soaking(&self) -> bool {
+        !self.emulating.is_empty() || self.committed_to.is_some()
     }
 
     /// Returns true if anything has yet to reach the `wanted` version.
@@ -63,11 +115,11 @@ pub(crate) fn wanted_version(object: &Value) -> Option<String> {
 /// Returns true if the objects of a module give its control plane the first of a new version.
 pub(crate) fn starts_upgrade(module: &[&ScheduledObject<'_>]) -> bool {
     let mut steps = module.iter().flat_map(|object| object.steps());
-    if !steps.any(|(_, step)| upgrades_components(step)) {
+    if !steps.any(|(_, step)| upgrades_components(step) || starts_emulation(step)) {
         return false;
     }
     let has_begun = |node: &ScheduledObject<'_>| {
-        Some(NodeVersions::of(node.before?)?.has_begun(&wanted_version(node.after?)?))
+        Some(NodeVersions::of(node.before?)?.is_underway(UpgradeGoal::of(node.after?)?))
     };
     let mut nodes = module.iter().filter(|object| object.kind() == "kubeadm_node");
     !nodes.any(|node| has_begun(node) == Some(true))

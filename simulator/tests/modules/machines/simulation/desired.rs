@@ -12,6 +12,9 @@ pub(super) const WORKERS: [&str; 6] =
 /// The README's release, and those to which it is upgraded in turn.
 pub(super) const RELEASES: [&str; 4] = ["1.34.3", "1.34.4", "1.35.0", "1.35.1"];
 
+/// The index of the first release of the next minor version.
+pub(super) const NEXT_MINOR: usize = 2;
+
 /// The README's example, and the edits to it.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Desired {
@@ -19,6 +22,8 @@ pub(super) struct Desired {
     pub workers: Vec<&'static str>,
     /// An index into [`RELEASES`].
     pub release: usize,
+    /// During a soak period, the index of the release that the components run.
+    pub emulating: Option<usize>,
     /// The value of the API servers' `--v`.
     pub verbosity: Option<String>,
     pub max_pods: Option<usize>,
@@ -35,6 +40,7 @@ impl Desired {
             machines: MACHINES[..3].to_vec(),
             workers: if has_workers { WORKERS[..2].to_vec() } else { Vec::new() },
             release: 0,
+            emulating: None,
             verbosity: None,
             max_pods: None,
             encryption_keys: vec!["key1".to_owned()],
@@ -51,13 +57,22 @@ impl Desired {
         RELEASES[self.release]
     }
 
+    /// Returns the release that the components run.
+    pub fn components_version(&self) -> &'static str {
+        RELEASES[self.emulating.unwrap_or(self.release)]
+    }
+
     pub fn hcl(&self) -> String {
         let mut hcl = shared::config(&self.machines);
         let mut edit = |from: &str, to: String| {
             assert_eq!(hcl.matches(from).count(), 1, "the example has changed: {from}");
             hcl = hcl.replace(from, &to);
         };
-        edit("\"1.37.3\"", format!("{:?}", self.version()));
+        let versions = match self.emulating {
+            Some(next) => format!("{:?}\nemulated_version = {:?}", RELEASES[next], self.version()),
+            None => format!("{:?}", self.version()),
+        };
+        edit("\"1.37.3\"", versions);
         edit("[\"key1\"]", format!("{:?}", self.encryption_keys));
         let with_workers = "merge(data.host.fake, data.host.worker)\n  workers = local.workers";
         edit("data.host.fake\n  nodes ", format!("{with_workers}\n  nodes "));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_engine::scope::PlanOptions;
 use quorate_transport::fake::HostFault;
 
-use super::desired::{Desired, MACHINES, RELEASES, WORKERS};
+use super::desired::{Desired, MACHINES, NEXT_MINOR, RELEASES, WORKERS};
 use super::run::{Ending, Run};
 use crate::machines::kills::Kill;
 use crate::seeds::Rng;
@@ -110,12 +110,28 @@ impl Run {
     }
 
     async fn upgrade(&mut self, rng: &mut Rng) -> Result<(), String> {
+        if let Some(release) = self.desired.emulating {
+            return self.end_soak_period(release, rng).await;
+        }
+        if self.desired.release < NEXT_MINOR && rng.below(2) == 0 {
+            let next = Desired { emulating: Some(NEXT_MINOR), ..self.desired.clone() };
+            return self.change_to("start a soak period", next, rng).await;
+        }
         let release = self.desired.release + 1 + rng.below(2);
         if release >= RELEASES.len() {
             return self.change_settings(rng).await;
         }
         self.cluster.simulation.forget_snapshots();
         self.change_to("upgrade", Desired { release, ..self.desired.clone() }, rng).await
+    }
+
+    async fn end_soak_period(&mut self, release: usize, rng: &mut Rng) -> Result<(), String> {
+        let previous = Desired { emulating: None, ..self.desired.clone() };
+        if rng.below(2) == 0 {
+            return self.change_to("roll back", previous, rng).await;
+        }
+        self.cluster.simulation.forget_snapshots();
+        self.change_to("complete the upgrade", Desired { release, ..previous }, rng).await
     }
 
     async fn reboot_all(&mut self, rng: &mut Rng) -> Result<(), String> {

@@ -13,7 +13,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 17] = [
+const CONTROL_PLANE: [Input; 18] = [
     [
         "etcd",
         "module.etcd",
@@ -34,6 +34,7 @@ const CONTROL_PLANE: [Input; 17] = [
         r#"merge(data.host.fake, { worker0 = data.host.worker["ops"] })"#,
     ],
     ["kubernetes_version", r#""1.34.3""#, r#""1.35.0""#],
+    ["emulated_version", "null", r#""1.34.3""#],
     ["kubernetes_mirror", r#""https://a.example""#, r#""https://b.example""#],
     [
         "cri_socket",
@@ -90,6 +91,7 @@ fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
     let dependent = match edit {
         (_, "workers", None) => ("hosts", Some("data.host.fake")),
         (_, "kubernetes_version", None) => ("kubernetes_mirror", None),
+        (_, "emulated_version", Some(_)) => ("kubernetes_version", Some(r#""1.35.0""#)),
         (_, "packages", None) => ("package_versions", None),
         _ => return vec![edit],
     };

@@ -131,7 +131,10 @@ impl Run {
         files.extend(desired.max_pods.map(|count| (KUBELET_CONFIG, format!("maxPods: {count}\n"))));
         files.extend(desired.runtime.clone().map(|content| (RUNTIME_CONFIG, content)));
         if desired.machines.contains(&node) {
-            files.push((API_SERVER, format!("kube-apiserver:v{}", desired.version())));
+            files.push((API_SERVER, format!("kube-apiserver:v{}", desired.components_version())));
+            files.extend(
+                desired.emulating.map(|_| (API_SERVER, "--emulated-version=1.34".to_owned())),
+            );
             files.extend(
                 desired.verbosity.as_ref().map(|level| (API_SERVER, format!("--v={level}\n"))),
             );
