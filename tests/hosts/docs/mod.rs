@@ -33,6 +33,7 @@ mod recovery;
 mod running_apply;
 mod screens;
 mod shared_cluster;
+mod soaking_kubernetes;
 mod terminal;
 mod unusual_kubernetes;
 mod upgraded_kubernetes;
