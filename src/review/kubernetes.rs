@@ -1,5 +1,7 @@
 //! The line for Kubernetes in a plan's summary, in `status`, and at the end of an apply.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
 use serde_json::{Value as Json, json};
 
@@ -21,9 +23,10 @@ pub fn describe(condition: &ControlPlaneCondition) -> String {
     if condition.outage.is_some() {
         parts.push("DOWN".to_owned());
     }
-    if !versions.is_empty() {
-        let versions: Vec<String> = versions.iter().map(|version| format!("v{version}")).collect();
-        parts.push(versions.join(" and "));
+    if !condition.emulating.is_empty() {
+        parts.push(format!("{} emulating {}", releases(&condition.emulating), releases(versions)));
+    } else if !versions.is_empty() {
+        parts.push(releases(versions));
     }
     // `status HOST` on a worker knows of none.
     if *api_servers > 0 {
@@ -43,11 +46,16 @@ pub fn describe(condition: &ControlPlaneCondition) -> String {
     parts.join(", ")
 }
 
+fn releases(versions: &BTreeSet<String>) -> String {
+    Vec::from_iter(versions.iter().map(|version| format!("v{version}"))).join(" and ")
+}
+
 /// Returns the form that `docs/reference/formats.md` describes.
 pub fn to_json(condition: &ControlPlaneCondition) -> Json {
     json!({
         "name": condition.name,
         "versions": condition.versions,
+        "emulating": condition.emulating,
         "api_servers": condition.api_servers,
         "ready": condition.ready,
         "unknown": condition.unknown,
@@ -66,6 +74,7 @@ mod tests {
         let healthy = ControlPlaneCondition {
             name: "module.a".to_owned(),
             versions: ["1.34.3".to_owned()].into(),
+            emulating: [].into(),
             api_servers: 2,
             ready: 2,
             unknown: 0,
@@ -75,9 +84,13 @@ mod tests {
         };
         let line = "v1.34.3, 2 of 2 API servers ready, certificates valid until 2026-01-01";
         assert_eq!(lines(std::slice::from_ref(&healthy)), [line]);
+        let soaking =
+            ControlPlaneCondition { emulating: ["1.35.0".to_owned()].into(), ..healthy.clone() };
+        assert_eq!(describe(&soaking), format!("v1.35.0 emulating {line}"));
         let unreachable = ControlPlaneCondition {
             name: "module.b".to_owned(),
             versions: [].into(),
+            emulating: [].into(),
             api_servers: 1,
             ready: 0,
             unknown: 1,

@@ -60,6 +60,8 @@ pub struct ControlPlaneCondition {
     pub name: String,
     /// The versions of its API servers. There are several during an upgrade.
     pub versions: BTreeSet<String>,
+    /// The releases that they run during a soak period, and that emulate the `versions`.
+    pub emulating: BTreeSet<String>,
     /// The number of control plane nodes.
     pub api_servers: usize,
     /// How many of them have an API server that is ready.

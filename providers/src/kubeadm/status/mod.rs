@@ -312,6 +312,11 @@ impl Kubernetes {
             outage: self::outage::of(self),
             name: self.name(),
             versions: versions.collect(),
+            emulating: self
+                .nodes
+                .iter()
+                .filter_map(|node| node.emulating().map(str::to_owned))
+                .collect(),
             api_servers,
             ready,
             unknown: api_servers - ready - unready.count(),
