@@ -171,7 +171,10 @@ impl Resource for SystemdService {
             Some(Reply::Unit(unit)) if unit.active == "failed" => {
                 WaitStatus::Failed("the unit failed; check `journalctl -u` on the host".to_owned())
             }
-            Some(Reply::Unit(unit)) => WaitStatus::Pending(format!("the unit is {}", unit.active)),
+            // After a line break, a host's words would look like Quorate's own.
+            Some(Reply::Unit(unit)) => {
+                WaitStatus::Pending(format!("the unit is {}", unit.active.escape_debug()))
+            }
             _ => WaitStatus::Failed("there is no such unit".to_owned()),
         }
     }
@@ -272,7 +275,7 @@ pub(crate) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Unit(UnitReply { active, enabled, needs_reload, .. }) => {
             let reload = if *needs_reload { ", needs daemon-reload" } else { "" };
-            format!("{active}, {enabled}{reload}")
+            format!("{}, {}{reload}", active.escape_debug(), enabled.escape_debug())
         }
         _ => "there is no such unit".to_owned(),
     }
