@@ -41,6 +41,13 @@ const CLUSTER: &str = r#"module "etcd" {
 }
 "#;
 
+const PREPARATION: &str = r#"
+module "preparation" {
+  source = "builtin:host-preparation"
+  hosts  = module.kubernetes.hosts
+}
+"#;
+
 const CONTROL_PLANE: &str = r#"module "kubernetes" {
   source                 = "builtin:control-plane"
   etcd                   = module.etcd
@@ -102,6 +109,13 @@ fn validate(module: &str, blocks: &[Block]) -> String {
             lock += &format!("{}  kubernetes-v{version}-linux-amd64/{binary}\n", "0".repeat(64));
         }
     }
+    for name in [
+        "containerd-v2.4.3-linux-amd64.tar.gz",
+        "runc-v1.6.1-linux-amd64/runc",
+        "cni-plugins-v1.10.0-linux-amd64.tar.gz",
+    ] {
+        lock += &format!("{}  {name}\n", "0".repeat(64));
+    }
     fs::write(dir.path().join("quorate.lock"), lock).unwrap();
     for block in blocks {
         if let Action::Write { file } = &block.action {
@@ -110,6 +124,8 @@ fn validate(module: &str, blocks: &[Block]) -> String {
         let Action::Edit { module } = &block.action else { continue };
         if module == "kubernetes" {
             configuration::edit(dir.path(), module, CONTROL_PLANE);
+        } else if module == "preparation" {
+            configuration::edit(dir.path(), module, &[CONTROL_PLANE, PREPARATION].concat());
         }
         configuration::edit(dir.path(), module, &block.text);
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
