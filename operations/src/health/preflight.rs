@@ -211,7 +211,7 @@ fn of_step(object: &Proposed<'_>, op: &Op) -> Vec<Need> {
             } else {
                 format!("Install {names} yourself, and set `{input}packages = []`.")
             };
-            // Only Debian's family has etcd under that name, and in the layout that Quorate expects.
+            // Only Debian's family has etcd under that name, in the layout that Quorate expects.
             let is_etcd = packages.iter().any(|name| name.starts_with("etcd-server"));
             let managers = if is_etcd { "apt-get" } else { "apt-get|dnf" };
             vec![(Tools(managers.to_owned()), help)]

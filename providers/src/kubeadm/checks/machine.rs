@@ -113,7 +113,7 @@ impl Machine {
         Some(Diagnostic::warning("Host not ready", detail))
     }
 
-    /// Returns the error for the files of a kubeadm installation that is not the one with this `ca`.
+    /// Returns the error for the files of a kubeadm installation with another CA than `ca`.
     pub fn leftovers(&self, ca: Option<&str>) -> Option<Diagnostic> {
         let files = KubeadmFiles::of(&self.facts.facts)?;
         if files.is_interrupted() {

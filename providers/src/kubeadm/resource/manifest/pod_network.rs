@@ -1,5 +1,5 @@
-//! The last steps of a first apply: they prove that the pod network works, and that DNS survives the
-//! loss of a node.
+//! The last steps of a first apply: they prove that the pod network works, and that DNS survives
+//! the loss of a node.
 //!
 //! A ready node shows only that a CNI has written its configuration. A firewall between the nodes
 //! shows only in a connection to a pod on another node, and CoreDNS is the pod that a cluster has.
