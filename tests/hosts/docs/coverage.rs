@@ -43,8 +43,11 @@ const CLUSTER: &str = r#"module "etcd" {
 
 const PREPARATION: &str = r#"
 module "preparation" {
-  source = "builtin:host-preparation"
-  hosts  = module.kubernetes.hosts
+  source              = "builtin:host-preparation"
+  hosts               = module.kubernetes.hosts
+  containerd_version  = "2.3.8"
+  runc_version        = "1.6.1"
+  cni_plugins_version = "1.10.0"
 }
 "#;
 
@@ -110,6 +113,7 @@ fn validate(module: &str, blocks: &[Block]) -> String {
         }
     }
     for name in [
+        "containerd-v2.3.8-linux-amd64.tar.gz",
         "containerd-v2.4.3-linux-amd64.tar.gz",
         "runc-v1.6.1-linux-amd64/runc",
         "cni-plugins-v1.10.0-linux-amd64.tar.gz",
