@@ -42,8 +42,14 @@ impl Preparation {
         lines.extend(self.mirror.iter().map(|it| format!("runtime_mirror = {}", literal(it))));
         if let Some(proxy) = &self.proxy {
             let mut values = proxy.values.clone();
-            let found = values.remove("no_proxy").unwrap_or_else(|| "localhost,127.0.0.1".into());
-            values.insert("no_proxy".to_owned(), [&[found], internal].concat().join(","));
+            let found = values.remove("no_proxy").unwrap_or_default();
+            let mut direct = vec!["localhost", "127.0.0.1"];
+            for entry in found.split(',').chain(internal.iter().map(String::as_str)) {
+                if !entry.is_empty() && !direct.contains(&entry) {
+                    direct.push(entry);
+                }
+            }
+            values.insert("no_proxy".to_owned(), direct.join(","));
             lines.push("proxy = {".to_owned());
             lines.extend(values.iter().map(|(name, value)| format!("{name} = {}", literal(value))));
             lines.push("}".to_owned());
