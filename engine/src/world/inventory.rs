@@ -25,6 +25,8 @@ pub struct Inventory {
     pub proxy: ProxyVariables,
     /// The names of the files in `/opt/cni/bin`.
     pub cni_plugins: Vec<String>,
+    /// The names of the files in `/etc/cni/net.d`.
+    pub cni_configurations: Vec<String>,
     /// `None` unless containerd runs.
     pub containerd: Option<RunningContainerd>,
 }
@@ -59,6 +61,8 @@ impl ProxyVariables {
 pub struct RunningContainerd {
     /// The directories in which it looks for CNI plugins. Empty if that is unknown.
     pub cni_bin_dirs: Vec<String>,
+    /// True if its default runtime has an empty `runtime_type`, with which no pod starts.
+    pub lacks_runtime_type: bool,
     /// The proxy of its process.
     pub proxy: ProxyVariables,
     /// The names of the images of kube-proxy that it has. Every node needs one.

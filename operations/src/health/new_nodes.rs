@@ -54,6 +54,7 @@ pub async fn of_defaults(
             provided,
             kubelet_driver,
             ca: None,
+            declares_cni: false,
         }));
         peers.push(peer(&machine.host, node, true));
         // `init` declares the proxy that it finds.
@@ -186,12 +187,14 @@ impl<'p> ClusterNodes<'p> {
         let kubelet_driver = &machine::kubelet_driver(cluster, objects, first.map(|(it, _)| it));
         let ca = machine::captured_ca(cluster);
         let other_registries = &self.registries_of_manifests();
+        let declares_cni = self.declares_cni();
         let mut found = Vec::new();
         let mut peers = Vec::new();
         let mut pullers = Vec::new();
         for (machine, PlannedNode { host, node, subject }) in &read {
             let provided = Provided::by_plan(objects, node, host);
-            let expected = Expectations { node, provided, kubelet_driver, ca: ca.as_deref() };
+            let expected =
+                Expectations { node, provided, kubelet_driver, ca: ca.as_deref(), declares_cni };
             let mut problems = machine.judge_new(&expected);
             if let Some(kubeadm) = node.kubeadm_that_checks_etcd(&machine.facts, provided) {
                 let members = members_of(cluster.after, objects);
@@ -222,6 +225,12 @@ impl<'p> ClusterNodes<'p> {
         found
     }
 
+    fn declares_cni(&self) -> bool {
+        let mut manifests = self.objects.iter().filter(|it| &*it.addr.block.kind == manifest::KIND);
+        manifests
+            .any(|it| it.after.attr("name").and_then(|name| name.as_str()) == Some(manifest::CNI))
+    }
+
     fn registries_of_manifests(&self) -> BTreeSet<String> {
         let manifests = self.objects.iter().filter(|object| {
             object.addr.module == self.cluster.addr.module
@@ -249,7 +258,13 @@ impl<'p> ClusterNodes<'p> {
                 machine.leftovers(None)
             } else {
                 let provided = Provided::by_plan(objects, node, host);
-                machine.judge_running(&Expectations { node, provided, kubelet_driver, ca: None })
+                machine.judge_running(&Expectations {
+                    node,
+                    provided,
+                    kubelet_driver,
+                    ca: None,
+                    declares_cni: false,
+                })
             };
             found.extend(problem.map(|problem| problem.about(subject.addr.to_string())));
         }

@@ -25,6 +25,9 @@ const EVIDENCE: [&str; 10] = [
     "scheduler.conf",
     "super-admin.conf",
 ];
+/// Removes an installation without kubeadm, and leaves any etcd alone.
+const BY_HAND: &str = "  cd /etc/kubernetes && rm -f manifests/kube-*.yaml && sleep 30 && rm -f \
+                       *.conf pki/*.*\n  rm -rf /var/lib/kubelet/pki";
 /// The configurations that exist while Quorate runs `kubeadm init` or `kubeadm join`.
 const OF_INTERRUPTED_RUN: [&str; 2] = ["quorate-init.yaml", "kubeadm-join.yaml"];
 
@@ -35,6 +38,7 @@ pub(crate) struct KubeadmFiles {
     has_etcd_data: bool,
     /// True if an etcd listens that is neither a pod nor a service of Quorate.
     runs_other_etcd: bool,
+    has_kubeadm: bool,
 }
 
 impl KubeadmFiles {
@@ -46,6 +50,7 @@ impl KubeadmFiles {
             names: paths.iter().filter_map(|path| path.strip_prefix(DIR)).map(Into::into).collect(),
             has_etcd_data: paths.iter().any(|path| path.starts_with(DATA_DIR)),
             runs_other_etcd: listeners.any(|(_, listener)| listener.process == "etcd"),
+            has_kubeadm: facts.kubeadm_version.is_some(),
         })
     }
 
@@ -86,17 +91,20 @@ impl KubeadmFiles {
     /// Says how to remove the installation, and what that deletes.
     pub fn removal(&self) -> String {
         if self.has_other_member() {
-            return "do not reset it with kubeadm, which would delete the data or the manifest of \
-                    another program there. Run this as root instead:\n  cd /etc/kubernetes && rm -f \
-                    manifests/kube-*.yaml && sleep 30 && rm -f *.conf pki/*.*\n  rm -rf \
-                    /var/lib/kubelet/pki"
-                .to_owned();
+            return format!(
+                "do not reset it with kubeadm, which would delete the data or the manifest of \
+                 another program there. Run this as root instead:\n{BY_HAND}"
+            );
         }
         let data = if self.has_etcd_data { ", and all its data in /var/lib/etcd" } else { "" };
-        format!(
-            "run `kubeadm reset` there as root. That deletes its keys, kubeconfigs and manifests \
-             in /etc/kubernetes, its pods{data}."
-        )
+        let mut advice = format!(
+            "run `kubeadm reset` there as root. That deletes its pods and its keys, kubeconfigs \
+             and manifests in /etc/kubernetes{data}. Then empty /etc/cni/net.d."
+        );
+        if !self.has_kubeadm {
+            advice += &format!(" If it has no kubeadm, run:\n{BY_HAND}");
+        }
+        advice
     }
 
     /// Returns the error for a host that the plan needs without this installation.
@@ -130,7 +138,7 @@ mod tests {
 
     fn files(names: &str, has_etcd_data: bool) -> KubeadmFiles {
         let names = names.split(' ').map(str::to_owned).collect();
-        KubeadmFiles { names, has_etcd_data, runs_other_etcd: false }
+        KubeadmFiles { names, has_etcd_data, runs_other_etcd: false, has_kubeadm: true }
     }
 
     #[test]

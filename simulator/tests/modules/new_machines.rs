@@ -185,3 +185,27 @@ async fn status_reports_a_containerd_that_is_out_of_support() {
     let found = recommendation().await.unwrap();
     assert!(found.contains("containerd 1.6, whose support ended on 2025-08-23: cp0"), "{found}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn ca_that_no_state_has_is_announced_and_needs_its_key() {
+    let (bench, hosts, _) = machines().await;
+    let hcl = config(&[FIRST], VERSION);
+    let now = bench.env.now;
+    hosts[1].world().put_certificate(CA, now - DAY..now + DAY);
+    assert_refused(&bench, &hcl, &["infra1 has /etc/kubernetes/pki/ca.crt without its key"]).await;
+    hosts[1].put("/etc/kubernetes/pki/ca.key", 0o600, b"key");
+    assert!(warnings(&bench, &hcl).await.contains("Cluster gets an existing CA"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn configuration_of_another_cni_is_named_if_one_is_declared() {
+    let (bench, hosts, _) = machines().await;
+    let cni_configurations =
+        ["10-flannel.conflist", "10-calico.conflist"].map(str::to_owned).into();
+    hosts[1].world().inventory = Some(Inventory { cni_configurations, ..Inventory::default() });
+    let cni = r#"manifests = { cni = "{apiVersion: v1, kind: Namespace, metadata: {name: a}}" }"#;
+    for (input, is_named) in [("", false), (cni, true)] {
+        let found = warnings(&bench, &config(&[FIRST], &format!("{VERSION}\n{input}"))).await;
+        assert_eq!(found.contains("\"10-calico.conflist\" in /etc/cni/net.d"), is_named, "{found}");
+    }
+}

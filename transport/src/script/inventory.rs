@@ -16,6 +16,7 @@ pub(super) fn parse(text: &str, tools: &[String], modules: &[String]) -> Invento
         let reported = fields.all(key);
         asked.iter().filter(|name| reported.contains(name)).cloned().collect()
     };
+    let config = Config::parse(&fields.text("containerd_config"));
     let memory_kib = fields.last("memory_kib").and_then(|kib| kib.parse::<u64>().ok());
     Inventory {
         cpus: fields.number("cpus"),
@@ -32,10 +33,10 @@ pub(super) fn parse(text: &str, tools: &[String], modules: &[String]) -> Invento
         runs_api_server: fields.last("process").is_some(),
         proxy: proxy_variables(&fields.all("proxy")),
         cni_plugins: fields.all("cni_plugin"),
+        cni_configurations: fields.all("cni_configuration"),
         containerd: fields.number("containerd_pid").map(|_| RunningContainerd {
-            cni_bin_dirs: Config::parse(&fields.text("containerd_config"))
-                .map(|config| config.cni_bin_dirs())
-                .unwrap_or_default(),
+            cni_bin_dirs: config.as_ref().map(Config::cni_bin_dirs).unwrap_or_default(),
+            lacks_runtime_type: config.as_ref().is_some_and(Config::lacks_runtime_type),
             proxy: proxy_variables(&fields.all("containerd_proxy")),
             kube_proxy_images: fields.all("image"),
         }),
@@ -85,6 +86,8 @@ mod tests {
     fn host_reports_only_what_was_asked() {
         let text = "cpus 1\nmemory_kib 2048000\npackage_manager dnf\nselinux 1\n\
                     missing_module br_netfilter\nmissing_module run this\ncontainerd_pid 7\n\
+                    containerd_config [plugins.cri.containerd.runtimes.runc]\n\
+                    containerd_config runtime_type = ''\n\
                     containerd_config [plugins.cri.cni]\n\
                     containerd_config bin_dir = '/usr/lib/cni'\n";
         let found = parse(text, &[], &["overlay", "br_netfilter"].map(str::to_owned));
@@ -92,7 +95,9 @@ mod tests {
         assert_eq!(found.package_manager, Some(PackageManager::Dnf));
         assert_eq!(found.missing_modules, ["br_netfilter"]);
         assert!(found.is_selinux_enforcing);
-        assert_eq!(found.containerd.unwrap().cni_bin_dirs, ["/usr/lib/cni"]);
+        let containerd = found.containerd.unwrap();
+        assert_eq!(containerd.cni_bin_dirs, ["/usr/lib/cni"]);
+        assert!(containerd.lacks_runtime_type);
         assert_eq!(parse("", &[], &[]), Inventory::default());
     }
 }

@@ -18,6 +18,7 @@ inventory() {
     proxy_variables proxy </etc/environment
     env | proxy_variables proxy
     ls /opt/cni/bin | keyed cni_plugin
+    ls /etc/cni/net.d | keyed cni_configuration
     pid=$(systemctl show --value -p MainPID containerd.service)
     [ "${pid:-0}" != 0 ] || return 0
     echo "containerd_pid $pid"

@@ -5,7 +5,7 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Inventory, Look, PackageManager, Query, Reply};
+use quorate_engine::world::{Host, Inventory, Look, PackageManager, Query, Reply, WantContent};
 
 use crate::attrs;
 use crate::host::leftovers::KubeadmFiles;
@@ -15,7 +15,7 @@ use crate::kubeadm::resource::cluster::Captured;
 use crate::kubeadm::resource::node_config;
 use crate::kubeadm::resource::readiness::{NewNode, NodeFacts, Provided, WaivableCheck};
 use crate::kubeadm::spec::declared::Declared;
-use crate::kubeadm::spec::keys::CA;
+use crate::kubeadm::spec::keys::{CA, CA_KEY};
 
 /// What kubeadm requires of a control plane node, and of no worker. (kubeadm,
 /// cmd/kubeadm/app/constants: `ControlPlaneNumCPU` and `ControlPlaneMem`)
@@ -34,6 +34,9 @@ const BASIC_PLUGINS: [&str; 2] = ["host-local", "loopback"];
 /// The release from which the kubelet asks the runtime for its cgroup driver (KEP-4033).
 const DRIVER_FROM_RUNTIME: Since = Since::minor(31);
 const SYSTEMD_DRIVER: &str = "systemd";
+const RUNTIME_TYPE: &str = "`runtime_type = \"io.containerd.runc.v2\"`";
+/// The file that the Flannel of `init` writes, and overwrites.
+const FLANNEL_CONFIGURATION: &str = "10-flannel.conflist";
 
 /// What a machine reports.
 pub struct Machine {
@@ -45,6 +48,7 @@ pub struct Machine {
     pub inventory: Inventory,
     /// The Kubernetes CA that it has, as PEM.
     ca: Option<String>,
+    has_ca_key: bool,
 }
 
 /// What the cluster and the plan mean for a machine.
@@ -57,6 +61,8 @@ pub struct Expectations<'a> {
     pub kubelet_driver: &'a str,
     /// The CA of the cluster as PEM, unless kubeadm has yet to create it.
     pub ca: Option<&'a str>,
+    /// True if the configuration has the manifest of a CNI.
+    pub declares_cni: bool,
 }
 
 impl Machine {
@@ -64,14 +70,18 @@ impl Machine {
     pub async fn read(look: &dyn Look, host: &Host, modules: Vec<String>) -> Option<Machine> {
         let mut tools = Vec::from(KERNEL_TOOLS.map(|(tool, ..)| tool.to_owned()));
         tools.retain(|tool| tool != "modprobe" || !modules.is_empty());
-        let mut queries =
-            vec![Query::Inventory { tools, modules }, Query::Certificates { path: CA.to_owned() }];
+        let mut queries = vec![
+            Query::Inventory { tools, modules },
+            Query::Certificates { path: CA.to_owned() },
+            Query::File { path: CA_KEY.to_owned(), content: WantContent::Never },
+        ];
         queries.extend(NodeFacts::queries());
         let replies = look.ask(host, queries).await.ok()?;
-        let [inventory, ca, of_gate @ ..] = &replies[..] else { return None };
+        let [inventory, ca, ca_key, of_gate @ ..] = &replies[..] else { return None };
         Some(Machine {
             host: host.clone(),
             facts: NodeFacts::of(of_gate)?,
+            has_ca_key: !matches!(ca_key, Reply::Absent),
             inventory: match inventory {
                 Reply::Inventory(inventory) => Inventory::clone(inventory),
                 _ => Inventory::default(),
@@ -90,13 +100,19 @@ impl Machine {
         if self.has_users_runtime(expected) {
             readiness.problems.extend(self.other_plugin_directory());
             readiness.problems.extend(self.missing_plugins(expected));
+            readiness.problems.extend(self.missing_runtime_type());
         }
         let leftovers =
             if expected.node.has_own_files { None } else { self.leftovers(expected.ca) };
         if leftovers.is_none() {
             readiness.problems.extend(self.orphaned_api_server(expected.node));
         }
+        let is_new = leftovers.is_none() && !expected.node.has_own_files;
         let mut found = Vec::from_iter(leftovers);
+        if is_new {
+            found.extend(self.unrecorded_ca(expected));
+            found.extend(self.other_network(expected));
+        }
         found.extend(readiness.judge(None).err().map(|refusal| refusal.diagnostic));
         found.extend(self.selinux_warning());
         found
@@ -124,6 +140,59 @@ impl Machine {
             _ => files.shows_installation(),
         };
         is_other_installation.then(|| files.error(&self.host.name))
+    }
+
+    /// kubeadm takes a CA that it finds. A user places one on purpose to rebuild a cluster, but one
+    /// that was left behind would let its old holders into the new cluster.
+    fn unrecorded_ca(&self, expected: &Expectations<'_>) -> Option<Diagnostic> {
+        let is_interrupted =
+            KubeadmFiles::of(&self.facts.facts).is_some_and(|it| it.is_interrupted());
+        if self.ca.is_none() || expected.ca.is_some() || is_interrupted {
+            return None;
+        }
+        let host = &self.host;
+        if !self.has_ca_key {
+            let detail = format!(
+                "{host} has {CA} without its key, as a former worker does. kubeadm would take it \
+                 for the CA of the new cluster, and fail. Nothing was changed."
+            );
+            let error = Diagnostic::error("Host has the CA of another cluster", detail);
+            return Some(error.help("Delete that file, unless that cluster still uses the host."));
+        }
+        let detail = format!(
+            "{host} has a CA in {CA} that is not in the state. kubeadm will use it, so whoever has \
+             its key or an admin kubeconfig from it can control the cluster."
+        );
+        let help = "Unless you have placed these keys for a rebuild, delete the files in \
+                    /etc/kubernetes/pki on that host, but not the directory etcd.";
+        Some(Diagnostic::warning("Cluster gets an existing CA", detail).help(help))
+    }
+
+    /// The runtime uses the first configuration by name, and `kubeadm reset` deletes none. The node
+    /// would be ready, and its pods would have no network.
+    fn other_network(&self, expected: &Expectations<'_>) -> Option<Diagnostic> {
+        let is_other = |name: &&String| {
+            let is_read = [".conf", ".conflist", ".json"].iter().any(|end| name.ends_with(end));
+            is_read && *name != FLANNEL_CONFIGURATION
+        };
+        let name = self.inventory.cni_configurations.iter().find(is_other)?;
+        let name: String = name.chars().take(80).collect();
+        let detail = format!(
+            "{} has {name:?} in /etc/cni/net.d. Its pods may get that network, and not the one of \
+             the manifest `cni`.",
+            self.host
+        );
+        let warning = Diagnostic::warning("Host has the configuration of another CNI", detail);
+        expected.declares_cni.then(|| warning.help("Delete the file, unless it is your CNI's."))
+    }
+
+    fn missing_runtime_type(&self) -> Option<String> {
+        self.inventory.containerd.as_ref()?.lacks_runtime_type.then(|| {
+            format!(
+                "containerd's default runtime has no type: set {RUNTIME_TYPE} in its table in \
+                 /etc/containerd/config.toml, and restart containerd"
+            )
+        })
     }
 
     fn lasting_problems(&self, expected: &Expectations<'_>) -> Vec<String> {
@@ -209,8 +278,9 @@ impl Machine {
         let is_systemd = wanted == SYSTEMD_DRIVER;
         Some(format!(
             "its runtime has the cgroup driver {own:?}, but the kubelets have {wanted:?}: set \
-             `SystemdCgroup = {is_systemd}` in the runc options of /etc/containerd/config.toml, \
-             and restart containerd"
+             `SystemdCgroup = {is_systemd}` in the table `runtimes.runc.options` of \
+             /etc/containerd/config.toml and {RUNTIME_TYPE} in `runtimes.runc`, and restart \
+             containerd. `containerd config default` shows both tables"
         ))
     }
 

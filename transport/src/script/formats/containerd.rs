@@ -44,6 +44,12 @@ impl Config {
             && text(self.of_runtime(&["runtime_path"])).is_none()
     }
 
+    /// Returns true if the default runtime has no type. In containerd 1, a table for its options
+    /// replaces all of its defaults.
+    pub fn lacks_runtime_type(&self) -> bool {
+        self.of_runtime(&["runtime_type"]).and_then(Toml::as_str) == Some("")
+    }
+
     pub fn sandbox_image(&self) -> Option<&str> {
         text(self.of_cri(&["pinned_images", "sandbox"])).or(text(self.of_cri(&["sandbox_image"])))
     }
