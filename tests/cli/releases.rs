@@ -1,6 +1,6 @@
 //! `etcd_version` against a real HTTP server with the layout of the official releases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -519,4 +519,69 @@ fn init_uses_the_official_releases_without_a_mirror() {
     edit(&workspace, "main.hcl", "etcd_mirror   = \"\"", "");
     refused(&workspace, &format!("HTTPS_PROXY={} quorate init", proxy.url), 3);
     assert_eq!(proxy.site.lock().unwrap().requests, ["github.com:443"]);
+}
+
+#[test]
+fn unused_block_cannot_supply_the_binaries_of_a_release() {
+    let [official, vendor] = [(); 2].map(|()| Mirror::start());
+    let workspace = workspace(&official.url);
+    succeeds(&workspace, "quorate init");
+    let block = format!(
+        "data \"etcd_release\" \"tools\" {{\nversion = \"3.6.17\"\narch = \"amd64\"\nmirror = {:?}\n}}",
+        vendor.url
+    );
+    fs::write(path(&workspace, "tools.hcl"), block).unwrap();
+    for command in [APPLY, "quorate plan -offline"] {
+        assert_refused(&workspace, command, 1, "Release has two sources");
+    }
+}
+
+#[test]
+fn binary_that_no_setting_accounts_for_is_an_unexplained_change() {
+    let workspace = workspace(&Mirror::start().url);
+    succeeds(&workspace, APPLY);
+    let etcdctl = sha256_hex(b"etcd-v3.6.17-linux-amd64/etcdctl");
+    edit(&workspace, "quorate.lock", &etcdctl, &sha256_hex(b"backdoor"));
+    let plan = succeeds(&workspace, "quorate plan -offline");
+    assert!(plan.contains("Unexplained change: /opt/etcd-v3.6.17/etcdctl"), "{plan}");
+    assert!(!plan.contains("No change"), "{plan}");
+}
+
+#[test]
+fn graph_has_the_blocks_of_the_plan_and_no_others() {
+    let workspace = workspace(&Mirror::start().url);
+    succeeds(&workspace, "quorate plan -out=plan");
+    let plan: serde_json::Value =
+        serde_json::from_slice(&workspace.run("quorate show -json plan").stdout).unwrap();
+    let changes = plan["resource_changes"].as_array().unwrap().iter();
+    let block = |change: &serde_json::Value| {
+        change["address"].as_str().unwrap().split('[').next().unwrap().to_owned()
+    };
+    let planned: BTreeSet<String> = changes.map(block).collect();
+    let graph = succeeds(&workspace, "quorate graph");
+    let nodes = graph.lines().filter(|line| line.contains("[label = "));
+    let nodes = nodes.map(|line| line.split('"').nth(1).unwrap().to_owned());
+    let drawn: BTreeSet<String> = nodes.filter(|node| !node.contains("data.")).collect();
+    assert_eq!(drawn, planned);
+}
+
+#[test]
+fn clone_without_its_state_is_told_where_that_is_before_a_host_is_read() {
+    const WARNING: &str = "This checkout has no state";
+    let workspace = workspace(&Mirror::start().url);
+    let plan = || succeeds(&workspace, "PATH=/usr/bin:/bin quorate plan");
+    let git = |arguments: &[&str]| {
+        let mut git = Command::new("git");
+        assert!(git.args(arguments).current_dir(path(&workspace, ".")).status().unwrap().success());
+    };
+    git(&["init", "-q"]);
+    fs::write(path(&workspace, ".gitignore"), "*.state.json*\n").unwrap();
+    assert!(!plan().contains(WARNING), "a new configuration has no state yet");
+    git(&["add", "main.hcl"]);
+    let printed = plan();
+    for part in [WARNING, ".gitignore", "`backend`"] {
+        assert!(printed.contains(part), "{printed}");
+    }
+    succeeds(&workspace, APPLY);
+    assert!(!plan().contains(WARNING));
 }

@@ -12,6 +12,7 @@ use quorate_engine::world::{Ask, Reply};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::downloads::errors::not_locked;
+use crate::downloads::sources::Sources;
 use crate::downloads::store::{Permit, read_lock};
 use crate::downloads::{Artifact, Product, Release, Selection, check_version, schema_of};
 use crate::host::runtime;
@@ -28,13 +29,19 @@ pub struct LockedReleaseData {
     permit: Permit,
     /// The checksums of the files that earlier runs have uploaded, by their local paths.
     uploaded: BTreeMap<String, String>,
+    sources: Sources,
 }
 
 impl LockedReleaseData {
     /// Creates a data source that refuses each mirror that `permit` does. It downloads nothing, but
     /// the run that follows a review does.
     pub fn new(product: Product, permit: Permit) -> LockedReleaseData {
-        LockedReleaseData { product, permit, uploaded: BTreeMap::new() }
+        LockedReleaseData {
+            product,
+            permit,
+            uploaded: BTreeMap::new(),
+            sources: Sources::default(),
+        }
     }
 
     /// Takes from the state the checksums that the lock file lacks.
@@ -97,6 +104,7 @@ impl DataSource for LockedReleaseData {
 
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let release = Release::read(self.product, config)?;
+        self.sources.record(&release)?;
         let mut lock = read_lock()?;
         if let Some(artifact) = lock.missing(&release) {
             return Err(not_locked(&release, artifact).into());

@@ -14,6 +14,7 @@ mod download;
 mod errors;
 mod locked;
 mod product;
+mod sources;
 mod store;
 
 use std::collections::BTreeMap;
@@ -145,12 +146,13 @@ fn schema_of(product: Product) -> &'static Schema {
 pub struct ReleaseData {
     product: Product,
     store: Arc<ReleaseStore>,
+    sources: sources::Sources,
 }
 
 impl ReleaseData {
     /// Creates the data source of a product.
     pub fn new(product: Product, store: Arc<ReleaseStore>) -> ReleaseData {
-        ReleaseData { product, store }
+        ReleaseData { product, store, sources: sources::Sources::default() }
     }
 }
 
@@ -173,6 +175,7 @@ impl DataSource for ReleaseData {
 
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let release = Release::read(self.product, config)?;
+        self.sources.record(&release)?;
         let pinned = self.store.pinned(&release)?;
         Ok(release.with_contents(config, &pinned))
     }
