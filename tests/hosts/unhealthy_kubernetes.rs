@@ -97,7 +97,7 @@ fn expect_recovery(cluster: &ServingCluster) {
 fn expect_without_state(destination: &str, code: i32, part: &str) {
     let run = Workspace::empty().run(&["status", "-detailed-exitcode", destination]);
     let text = text(&run.expect_exit(code));
-    assert!(text.contains(part) && !text.contains("No member responds"), "{text}");
+    assert!(text.contains(part) && !text.contains("No etcd member responds"), "{text}");
 }
 
 fn lost_endpoint(cluster: &ServingCluster) {

@@ -486,6 +486,13 @@ pub const CHECKS: &[Check] = &[
         run: node_checks::node_not_ready,
     },
     Check {
+        name: "kubelet_cannot_run",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The host of such a node has a [proven fault](kubernetes-health.md#find-out-why-a-node-is-not-ready).",
+        run: node_checks::kubelet_cannot_run,
+    },
+    Check {
         name: "node_under_pressure",
         severity: Warning,
         in_plan: true,

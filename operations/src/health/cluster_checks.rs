@@ -128,7 +128,7 @@ pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
             return None;
         }
         let detail = format!(
-            "The cluster is at revision {current}, but the state has recorded revision {recorded}. \
+            "etcd is at revision {current}, but the state has recorded revision {recorded}. \
              Its data was lost or replaced outside Quorate, and watches can miss changes."
         );
         let help = help!(
@@ -141,17 +141,20 @@ pub(super) fn revision_decreased(view: &View<'_>) -> Vec<Problem> {
     view.recorded.iter().filter_map(problem).collect()
 }
 
-pub(super) fn member_never_started(observed: &Observation, _: &Status) -> Vec<Problem> {
+pub(super) fn member_never_started(observed: &Observation, status: &Status) -> Vec<Problem> {
     let problem = |member: &ListedMember| {
         let id = &member.id;
         let url = member.peer_url();
         let consequence = if member.is_learner {
             "No other learner can be added while it is listed."
         } else {
-            "It counts toward quorum, so the cluster tolerates one failure fewer."
+            "It counts toward quorum, so etcd tolerates one failure fewer."
         };
         let detail = format!("Member {id} at {url} is listed but has never started. {consequence}");
-        let advice = Advice::NeverStarted(id.to_string());
+        let advice = match status.leader {
+            Some(_) => Advice::NeverStarted(id.to_string()),
+            None => Advice::NeverStartedWithoutQuorum,
+        };
         Problem::new("Member was added but never started", detail, advice.help())
             .without_state(advice.without_state())
     };
@@ -171,8 +174,7 @@ pub(super) fn downgrade_enabled(view: &View<'_>) -> Vec<Problem> {
         let runs_newer_than_target =
             |status: &&Status| status.downgrade().and_then(minor_of) < minor_of(&status.version);
         let target = statuses.filter(runs_newer_than_target).find_map(Status::downgrade)?;
-        let detail =
-            format!("The cluster is being downgraded to etcd {target}, so no member can join.");
+        let detail = format!("etcd is being downgraded to {target}, so no member can join.");
         let help = help!(
             "Run `{}`. It finishes the downgrade if that version is configured, and cancels it \
              otherwise. Members in `keep_existing_config` hold it up.",
@@ -239,7 +241,7 @@ pub(super) fn foreign_cluster(view: &View<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     for (witness, id) in refused_clusters(view, lineage::Denial::ForeignClusterServes) {
         let detail = format!(
-            "Cluster {id} responds, but the state records {}. The state is outdated, or someone \
+            "etcd cluster {id} responds, but the state records {}. The state is outdated, or someone \
              has restored or bootstrapped a member by hand. No member will be started, added or \
              removed.",
             recorded_id(witness)
@@ -251,7 +253,7 @@ pub(super) fn foreign_cluster(view: &View<'_>) -> Vec<Problem> {
             Quorate::Restore.with("FILE"),
             Quorate::Plan
         );
-        let problem = Problem::new("Cluster is not the one in the state", detail, help);
+        let problem = Problem::new("etcd cluster is not the one in the state", detail, help);
         problems.push(problem.seen_by(witness));
     }
     problems

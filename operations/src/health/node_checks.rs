@@ -157,6 +157,21 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
     })
 }
 
+pub(super) fn kubelet_cannot_run(view: &View<'_>) -> Vec<Problem> {
+    each_cluster(view, |cluster| {
+        let mut causes = cluster.nodes.iter().filter_map(ReportedNode::describe_causes);
+        let mut problem = Problem::from(causes.next()?);
+        for other in causes.take(MAX_LISTED - 1) {
+            problem.diagnostic.detail += &format!("\n{}", other.detail);
+            if other.help != problem.diagnostic.help {
+                let both = problem.diagnostic.help.take().into_iter().chain(other.help);
+                problem.diagnostic.help = Some(Help::join(both, "\n"));
+            }
+        }
+        Some(problem)
+    })
+}
+
 /// The Node object stays ready for most of a minute after its kubelet has stopped.
 fn fault_of_node(node: &ReportedNode) -> Option<Fault> {
     let condition = node.failure(NodePart::Node);

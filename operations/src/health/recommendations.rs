@@ -98,7 +98,7 @@ pub(super) fn no_backups(view: &View<'_>) -> Vec<Problem> {
             return None;
         }
         let detail = format!(
-            "Cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
+            "etcd cluster {id} has no scheduled snapshots. Without another backup, lost or deleted data \
              cannot be restored."
         );
         let help = "Set `snapshots = { schedule = \"daily\" }` in the module block and apply.";

@@ -79,7 +79,7 @@ pub(super) fn quorum_cannot_restart(view: &View<'_>) -> Vec<Problem> {
             names.join(", ")
         );
         let help = "Repair their hosts before any member stops, and keep a recent snapshot.";
-        problems.push(Problem::new("Cluster could not start again", detail, help));
+        problems.push(Problem::new("etcd cluster could not start again", detail, help));
     }
     problems
 }

@@ -19,7 +19,7 @@ use tokio::sync::OnceCell;
 use crate::control_plane::{add_flag, read};
 use crate::fixture::Fixture;
 use crate::members::NAMES;
-use crate::nodes::{config, status};
+use crate::nodes::{config, finding, status};
 use crate::restartable::obstruct;
 use crate::{Bench, text};
 
@@ -158,6 +158,22 @@ async fn stopped_kubelet_is_reported_with_the_condition_and_the_cause() {
     let finding = cluster.expect(&["node_not_ready"]).await;
     for part in ["worker0: ", "Ready is Unknown", "kubelet.service is inactive"] {
         assert_contains(&finding, part);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_names_the_proven_faults_of_a_node_only_if_it_does_not_work() {
+    for requirement in [
+        StartRequirement::KubeletStarts(API_SERVER.to_owned()),
+        StartRequirement::RuntimeRuns,
+        StartRequirement::UnitLoads("kubelet.service".to_owned()),
+    ] {
+        let cluster = Cluster::new().await;
+        obstruct(&cluster.hosts[WORKER], requirement);
+        assert!(!names_in(&status(&cluster.bench).await).contains(&"kubelet_cannot_run"));
+        cluster.stop_kubelet(WORKER);
+        let found = finding(&status(&cluster.bench).await, "kubelet_cannot_run");
+        assert_contains(&found, "The host of worker0 has these faults:\n  - the host's evidence\n");
     }
 }
 

@@ -3,6 +3,7 @@
 
 pub mod api_servers;
 mod implausible;
+mod kubelet_causes;
 mod outage;
 mod outdated_proxies;
 mod removed_nodes;
@@ -20,6 +21,7 @@ use quorate_engine::world::{
 };
 
 use crate::attrs;
+use crate::host::startup::Obstacle;
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::health::nodes::{self, NodeObject};
 use crate::kubeadm::observe::health::{
@@ -96,6 +98,8 @@ pub struct NodeReport {
     pub health: NodeHealth,
     /// The content of `/etc/machine-id`. Only `status` asks for it, and only a worker.
     pub machine_id: Option<String>,
+    /// What keeps its kubelet from running pods. Only `status` asks for it.
+    pub causes: Vec<Obstacle>,
 }
 
 impl Kubernetes {
@@ -218,9 +222,11 @@ impl Kubernetes {
         self
     }
 
-    /// Adds what a plan finds out in its own way: the ID of each worker, and whether the runtime of
-    /// each ready node runs. The kubelet reports a stopped one only after half a minute.
+    /// Adds what only `status` asks for: why a node does not work, the ID of each worker, and
+    /// whether the runtime of each ready node runs. The kubelet reports a stopped runtime only
+    /// after half a minute.
     pub async fn query_for_status(mut self, look: &dyn Look) -> Kubernetes {
+        join_all(self.nodes.iter_mut().map(|node| node.query_causes(look))).await;
         join_all(self.nodes.iter_mut().map(|node| node.query_runtime(look))).await;
         join_all(self.nodes.iter_mut().map(|node| node.query_machine_id(look))).await;
         self
@@ -388,7 +394,15 @@ impl ReportedNode {
         let certificates = certificates::parse(&replies);
         let emulation = manifest.as_deref().and_then(Emulation::in_manifest);
         let emulating = emulation.and_then(|it| version::reported_version(&it.release));
-        Ok(NodeReport { version, emulating, api_server, certificates, health, machine_id: None })
+        Ok(NodeReport {
+            version,
+            emulating,
+            api_server,
+            certificates,
+            health,
+            machine_id: None,
+            causes: Vec::new(),
+        })
     }
 
     async fn query_runtime(&mut self, look: &dyn Look) {
