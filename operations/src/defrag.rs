@@ -119,7 +119,7 @@ fn endpoints(vantage: &MemberHost, cluster: &ClusterStatus) -> Option<Endpoints>
 }
 
 fn refused(why: &str, help: impl Into<Help>) -> Box<Diagnostic> {
-    let detail = format!("Cannot defragment the cluster: {why}.");
+    let detail = format!("Cannot defragment etcd: {why}.");
     Box::new(Diagnostic::external("Nothing was defragmented", detail).help(help))
 }
 

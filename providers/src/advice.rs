@@ -25,6 +25,8 @@ pub fn upgrade_by_hand() -> Help {
 pub enum Advice {
     /// The member with this ID was added but never started.
     NeverStarted(String),
+    /// A member was added but never started, and the others have no quorum without it.
+    NeverStartedWithoutQuorum,
     /// The learner with this ID has started, but is not in the configuration.
     UnknownLearner(String),
     /// A member's data is unreadable, or records a newer cluster version than its etcd has.
@@ -55,6 +57,10 @@ impl Advice {
             Advice::NeverStarted(id) => {
                 help!("To remove it, run `etcdctl member remove {id}`, {by_hand}.")
             }
+            Advice::NeverStartedWithoutQuorum => help!(
+                "It cannot be removed without quorum. Start it with the settings that `etcdctl \
+                 member add` printed, or recover from the loss of quorum {by_hand}."
+            ),
             Advice::DamagedData => help!(
                 "Its data is damaged, or too new for its etcd. While the other members are \
                  healthy, remove it {by_hand}."
@@ -100,6 +106,11 @@ impl Advice {
                     Quorate::Etcdctl.with_all(["member", "remove"]).with(id.to_string())
                 )
             }
+            Advice::NeverStartedWithoutQuorum => help!(
+                "It cannot be removed without quorum. Start it, or any other member that is down. \
+                 If you cannot, run `{}` to recover etcd from the members that have the data.",
+                Quorate::Restore
+            ),
             Advice::UnknownLearner(id) => help!(
                 "Find out who uses this learner. Then promote it with `{}`, or remove it with \
                  `{}`.",

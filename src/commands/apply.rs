@@ -213,7 +213,8 @@ impl Work<'_> {
         let mut result = runtime.block_on(reporter.during(0, planning))?;
         session.review_state_access(&mut result.planning.plan, locked, &mut context.diagnostics)?;
         let plan = &result.planning.plan;
-        reporter.report_plan(context, plan)?;
+        let summary = reporter.report_plan(context, plan)?;
+        reporter.end_plan(context, &summary)?;
         if let Err(error) = session.try_secrets(plan) {
             context.ui.flush_last_page()?;
             let detail = format!("{} Nothing was changed.", error.detail);

@@ -72,7 +72,7 @@ pub struct IssueArgs {
     /// The lifetime of the certificate, such as 12h or 90d.
     #[arg(long, value_name = "DURATION", default_value = "365d", value_parser = duration)]
     valid_for: Duration,
-    /// The cluster, if the state contains several.
+    /// The etcd cluster, if the state contains several.
     #[arg(long, value_name = "NAME")]
     target: Option<Target>,
     /// State locking options.

@@ -16,6 +16,7 @@ use crate::backend::audit;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::review::NOTHING_TO_REVERT;
 use crate::review::rollout::health;
 use crate::run::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
 use crate::run::maintenance::{begin, printer};
@@ -116,18 +117,19 @@ async fn plan(
         return Ok(steps);
     }
     let downtime = if found.iter().all(|cluster| cluster.fault_tolerance() > Some(0)) {
-        "None for the cluster, but each member is unavailable during its turn"
+        "None for etcd, but each member is unavailable during its turn"
     } else {
-        "The cluster is unavailable while a member is defragmented"
+        "etcd is unavailable while a member is defragmented"
     };
     let is_full = found.iter().any(|cluster| cluster.alarms().contains(&Alarm::NoSpace));
     let loss =
         if is_full { "Compaction discards the earlier revisions of all keys" } else { "None" };
     let clusters = found.iter().map(|cluster| health(cluster.healthy(), cluster.voters()));
     context.ui.summarize(&[
-        ("Cluster", clusters.collect()),
+        ("etcd", clusters.collect()),
         ("Changes", steps.iter().map(|step| step.op.to_string()).collect()),
         ("Downtime", vec![downtime.to_owned()]),
+        ("Rollback", vec![NOTHING_TO_REVERT.to_owned()]),
         ("Data loss", vec![loss.to_owned()]),
     ])?;
     context.report_warnings()?;

@@ -25,7 +25,7 @@ use crate::run::session::{peek, registry, with_hosts};
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct EtcdctlArgs {
-    /// The cluster, if the state contains several.
+    /// The etcd cluster, if the state contains several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
     /// Use the host of this member (default: the first reachable host).
@@ -122,7 +122,7 @@ async fn first_reachable<'c>(
             Err(error) => context.diagnostics.push(error.diagnostic().as_warning()),
         }
     }
-    let detail = "The cluster in the state has no member with that name.";
+    let detail = "The etcd cluster in the state has no member with that name.";
     Err(Diagnostic::error("Unknown member", detail)
         .help(help!("Run `{}` to list them.", Quorate::Status))
         .into())

@@ -47,7 +47,7 @@ use crate::view::progress::Command as Done;
 /// Display order that lists global options after a command's own options.
 const LAST: usize = 900;
 
-/// Deploy and operate highly available etcd clusters with plan and apply.
+/// Create and operate Kubernetes clusters and their etcd, with plan and apply.
 ///
 /// Run "init" once, then "plan" to preview changes and "apply" to make them.
 /// Flags can be written with one dash or two.
@@ -81,7 +81,7 @@ pub enum Command {
         after_help = "Example:\n  quorate init -node root@10.0.0.6 -node root@10.0.0.7 -node root@10.0.0.8\n  quorate init a=root@10.0.0.6 b=root@10.0.0.7 c=root@10.0.0.8\n  quorate init -migrate-state"
     )]
     Init(init::migrate::InitArgs),
-    /// Generate a configuration for an existing cluster.
+    /// Generate a configuration for an existing kubeadm or etcd cluster.
     #[command(after_help = "Example:\n  quorate adopt root@10.0.0.6")]
     Adopt(adopt::AdoptArgs),
     /// Check whether the configuration is valid, without connecting to any host.
@@ -104,7 +104,7 @@ pub enum Command {
         mut_arg("file", |arg| arg.hide(true)), mut_arg("replace", |arg| arg.hide(true)),
         mut_arg("renew_only", |arg| arg.hide(true)))]
     Destroy(apply::ApplyArgs),
-    /// Restore a cluster from a snapshot, or recover it from quorum loss.
+    /// Restore etcd and Kubernetes from a snapshot, or recover etcd from quorum loss.
     #[command(after_help = "Example:\n  quorate restore backups/etcd-20261220.db")]
     Restore(restore::RestoreArgs),
     /// Show the current state or a saved plan.
@@ -113,7 +113,7 @@ pub enum Command {
     /// Show output values from the state.
     #[command(after_help = "Example:\n  quorate output -json endpoints")]
     Output(output::OutputArgs),
-    /// Show each member's role, health, version, database size and certificate expiry.
+    /// Show the health, versions and certificates of etcd members and Kubernetes nodes.
     #[command(after_help = "Example:\n  quorate status root@10.0.0.6")]
     Status(status::StatusArgs),
     /// Save, list, verify, inspect and export etcd snapshots.
@@ -122,18 +122,18 @@ pub enum Command {
     /// Defragment etcd; if the NOSPACE alarm is active, also compact and clear the alarm.
     #[command(after_help = "Example:\n  quorate defrag")]
     Defrag(defrag::DefragArgs),
-    /// Restart the members one at a time, or named members and control plane nodes.
+    /// Restart the etcd members one at a time, or named members and control plane nodes.
     #[command(after_help = "Example:\n  quorate restart infra0 infra1")]
     Restart(restart::RestartArgs),
-    /// Reboot members and nodes one at a time, for example to patch them.
+    /// Reboot etcd members and Kubernetes nodes one at a time, for example to patch them.
     #[command(
         after_help = "Example:\n  quorate reboot infra0\n  quorate reboot -before='apt-get -y upgrade'"
     )]
     Reboot(restart::RebootArgs),
-    /// Run etcdctl with the cluster's endpoints and credentials, on a member's host.
+    /// Run etcdctl with the right endpoints and credentials, on an etcd member's host.
     #[command(after_help = "Example:\n  quorate etcdctl endpoint status -w table")]
     Etcdctl(etcdctl::EtcdctlArgs),
-    /// Issue client certificates, and list all certificates.
+    /// Issue certificates for etcd's clients, and list all certificates.
     #[command(subcommand, after_help = "Example:\n  quorate cert issue patroni")]
     Cert(cert::CertCommand),
     /// Get the kubeconfig or the keys of the Kubernetes control plane.

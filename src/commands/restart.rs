@@ -20,7 +20,9 @@ use crate::backend::audit;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::review::{Field, KubernetesSummary, grouped, rollout, step_line};
+use crate::review::{
+    Field, KubernetesSummary, NOTHING_TO_REVERT, Timeline, grouped, rollout, step_line,
+};
 use crate::run::condition::{self, Condition, SECOND_QUERY_AFTER};
 use crate::run::maintenance::{begin, printer};
 use crate::run::session::{lock_state, registry, with_hosts};
@@ -34,7 +36,7 @@ pub struct RestartArgs {
     /// machines.
     #[arg(value_name = "NAME")]
     pub names: Vec<String>,
-    /// The cluster, if the state contains several.
+    /// The etcd cluster, if the state contains several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
     /// Skip interactive approval.
@@ -159,13 +161,12 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         ("Command", command.into_iter().collect()),
         ("Skipped", skipped.into_iter().collect()),
     ];
-    let order = rollout::turns(&plan.rollout);
     let downtime = rollout::downtime(&plan.rollout);
-    if !order.is_empty() {
+    let mut downtimes = Vec::new();
+    if !plan.rollout.stages.is_empty() {
         let health = rollout::health_of(&plan.rollout.before);
-        let downtime = downtime.as_deref().unwrap_or(rollout::no_downtime(&order));
-        fields.insert(0, ("Cluster", vec![format!("{cluster}: {health}")]));
-        fields.extend([("Order", rollout::rows(&order)), ("Downtime", vec![downtime.to_owned()])]);
+        fields.insert(0, ("etcd", vec![format!("{cluster}: {health}")]));
+        downtimes.push(downtime.as_deref().unwrap_or(rollout::no_downtime(true)).to_owned());
     }
     let nodes = plan.disruptions().filter_map(|turn| Some((turn.cluster.clone()?, turn.clone())));
     for (name, turns) in grouped(nodes) {
@@ -174,7 +175,10 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
             kubernetes.add_downtime_of_etcd();
         }
         fields.extend(kubernetes.fields());
+        downtimes.extend(kubernetes.downtime_line());
     }
+    fields.extend([("Order", Timeline::of_turns(plan).lines()), ("Downtime", downtimes)]);
+    fields.push(("Rollback", vec![NOTHING_TO_REVERT.to_owned()]));
     let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
     let mut lost: Vec<String> = plan.disruptions().flat_map(|turn| turn.lost.clone()).collect();
     if lost.is_empty() {

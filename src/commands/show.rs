@@ -18,6 +18,7 @@ use crate::review::Summary;
 use crate::run::session::{peek, registry};
 use crate::view::plan::render;
 use crate::view::state::{write_object, write_outputs};
+use crate::view::summary::write_last_line;
 use crate::view::{html, json, markdown, notice};
 
 /// Arguments of `show`.
@@ -152,6 +153,7 @@ fn print_plan(context: &mut Context, saved: &Viewable, args: &ShowArgs) -> Resul
             page.prose(&format!("Warning: {}", notice.sentence()))?;
         }
         context.ui.summarize(&summary.fields(&context.ui.invocation))?;
+        write_last_line(&mut context.ui.last_page(), &summary)?;
     }
     Ok(Exit::Success)
 }

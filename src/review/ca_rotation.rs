@@ -105,6 +105,26 @@ fn step(
     Some(format!("{ca} rotation, {step}"))
 }
 
+/// Returns true if a member gets another CA bundle, or the same CAs in another order.
+pub fn changes_bundle(before: &Value, after: &Value) -> bool {
+    BUNDLES.iter().any(|bundle| before.attr(bundle.attribute) != after.attr(bundle.attribute))
+}
+
+/// Returns true if a member goes on trusting all CAs of its clients, and those of its peers do not
+/// change.
+pub fn keeps_all_cas(before: &Value, after: &Value) -> bool {
+    let [_, Bundle { attribute: of_peers, .. }] = BUNDLES;
+    let Some((old, new)) = names(before, CLIENT_BUNDLE).zip(names(after, CLIENT_BUNDLE)) else {
+        return false;
+    };
+    // A CA that is replaced can keep its name.
+    let is_same_ca =
+        old.len() < new.len() || after.attr(CLIENT_BUNDLE).is_some_and(Value::is_wholly_known);
+    is_same_ca
+        && before.attr(of_peers) == after.attr(of_peers)
+        && old.iter().all(|ca| new.contains(ca))
+}
+
 /// Describes the unfinished rotations of a member's CAs, each with its next step. The newest CA is
 /// taken to be the target. `objects` must include the cluster's certificates.
 pub fn in_progress(member: &Value, objects: &[&Value]) -> Vec<Help> {

@@ -165,6 +165,7 @@ pub fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
         return settings.map(|setting| (Reconfigure, format!("Change {setting}"))).collect();
     }
     let (kind, owner) = match comparison.kind() {
+        "container_runtime" => (Reconfigure, "the runtime's".to_owned()),
         _ if !comparison.is_generated => (Other, format!("{},", addr.config())),
         // These are the default packages, because any others are not routine.
         "host_package" if comparison.is_new() => return Vec::new(),
@@ -258,7 +259,7 @@ fn membership(
         }
         ([], _) => changes.push((AddMember, format!("Add {new}"))),
         (_, []) if removed.len() == members.len() && !others_stay => {
-            changes.push((Destroy, format!("Destroy the cluster of {old}")));
+            changes.push((Destroy, format!("Destroy the etcd cluster of {old}")));
         }
         (_, []) => changes.push((RemoveMember, format!("Remove {old}"))),
         _ => changes.push((ReplaceMember, format!("Replace {old} with {new}"))),
@@ -277,7 +278,7 @@ fn stop_managing(members: &[&PlannedObject]) -> Option<Described> {
         return None;
     }
     let names = named(members);
-    let text = format!("Stop managing the cluster of {names}. Nothing changes on its hosts.");
+    let text = format!("Stop managing the etcd cluster of {names}. Nothing changes on its hosts.");
     Some((StopManaging, text))
 }
 

@@ -1,11 +1,11 @@
-//! The summary of one Kubernetes cluster: its condition, changes, order and downtime.
+//! The summary of one Kubernetes cluster: its condition, changes and downtime.
 
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
-use quorate_engine::provider::machines::{Disruption, Drain, NoDrain};
+use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
@@ -16,8 +16,9 @@ use super::settings::Comparison;
 use super::summary::Field;
 use crate::wording::text::some_of;
 
-/// The number of equal turns in a row that each get a line.
-const MAX_REPEATED_TURNS: usize = 2;
+const ONE_NODE_AT_A_TIME: &str =
+    "None for the Kubernetes API: one node at a time, and a failure stops the rollout";
+const EVICTIONS: &str = "An app with one replica is down while a drain moves its pod";
 
 /// What a plan does to the nodes of one module.
 #[derive(Serialize)]
@@ -28,8 +29,12 @@ pub struct KubernetesSummary {
     condition: Option<ControlPlaneCondition>,
     /// The changes, ordered by kind.
     pub changes: Vec<Change>,
-    #[serde(serialize_with = "order_json")]
-    order: Vec<Disruption>,
+    /// True if any node takes a turn.
+    #[serde(skip)]
+    has_turns: bool,
+    /// True if any pod may be evicted.
+    #[serde(skip)]
+    has_drains: bool,
     /// What does not serve meanwhile, if anything.
     pub downtime: Option<String>,
 }
@@ -39,20 +44,6 @@ fn condition_json<S: serde::Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     condition.as_ref().map(kubernetes::to_json).serialize(serializer)
-}
-
-fn order_json<S: serde::Serializer>(
-    order: &[Disruption],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(order.iter().map(|turn| {
-        let is_drained = matches!(turn.drain, Drain::Planned { .. });
-        serde_json::json!({
-            "node": turn.name,
-            "description": turn.description(),
-            "drained": is_drained,
-        })
-    }))
 }
 
 /// Returns the name of the Kubernetes cluster under which the summary lists an object, if any.
@@ -98,7 +89,8 @@ impl KubernetesSummary {
                 downtime: downtime(condition, &changes, &order),
                 condition: condition.cloned(),
                 changes,
-                order,
+                has_turns: order.iter().any(|turn| turn.action != MachineAction::Join),
+                has_drains: order.iter().any(evicts_pods),
             });
         }
         summaries
@@ -109,46 +101,36 @@ impl KubernetesSummary {
         let description = format!("{verb} {}", some_of(order.iter().map(|turn| &turn.name)));
         let changes = vec![Change { kind: ChangeKind::Other, description }];
         let downtime = downtime(None, &changes, &order);
-        KubernetesSummary { name, condition: None, changes, order, downtime }
+        let has_drains = order.iter().any(evicts_pods);
+        KubernetesSummary { name, condition: None, changes, has_turns: true, has_drains, downtime }
     }
 
-    /// Returns the cluster's fields. One that does not change has only its condition.
-    pub fn fields(&self) -> [Field; 4] {
+    /// Returns the cluster's condition and its changes.
+    pub fn fields(&self) -> [Field; 2] {
         let title = match &self.condition {
             Some(condition) => format!("{}: {}", self.name, kubernetes::describe(condition)),
             None => self.name.clone(),
         };
-        let downtime = match &self.downtime {
-            Some(downtime) => vec![downtime.clone()],
-            None if self.changes.is_empty() => Vec::new(),
-            None if self.order.is_empty() => vec!["None for Kubernetes".to_owned()],
-            None => vec!["None for Kubernetes: one node at a time".to_owned()],
-        };
-        let order = self.turns().into_iter().zip(1..);
         [
             ("Kubernetes", vec![title]),
             ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
-            ("Order", order.map(|(turn, number)| format!("{number}. {turn}")).collect()),
-            ("Downtime", downtime),
         ]
     }
 
-    /// Describes the turns in order. Hundreds of workers that do the same take two lines.
-    pub fn turns(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        let is_repeated_on_another_node = |turn: &Disruption, next: &Disruption| {
-            turn.name != next.name && turn.action == next.action && turn.drain == next.drain
-        };
-        for alike in self.order.chunk_by(is_repeated_on_another_node) {
-            match alike {
-                [first, rest @ ..] if alike.len() > MAX_REPEATED_TURNS => {
-                    let names = some_of(rest.iter().map(|turn| &turn.name));
-                    lines.extend([first.description(), format!("{names} do the same in turn")]);
-                }
-                _ => lines.extend(alike.iter().map(Disruption::description)),
-            }
+    /// Returns true if the plan creates the cluster.
+    pub fn is_new(&self) -> bool {
+        self.changes.iter().any(|change| change.kind == ChangeKind::Create)
+    }
+
+    /// Returns its line in the field `Downtime`, unless nothing changes for a running cluster.
+    pub fn downtime_line(&self) -> Option<String> {
+        match &self.downtime {
+            Some(downtime) => Some(downtime.clone()),
+            None if self.changes.is_empty() || self.is_new() => None,
+            None if self.has_drains => Some(format!("{ONE_NODE_AT_A_TIME}. {EVICTIONS}")),
+            None if self.has_turns => Some(ONE_NODE_AT_A_TIME.to_owned()),
+            None => Some("None for the Kubernetes API".to_owned()),
         }
-        lines
     }
 
     /// Records that the cluster's etcd is or becomes unavailable, which no spare API server hides.
@@ -194,6 +176,10 @@ fn downtime(
         sentences.push(format!("Any pods on {} stop without a drain", some_of(undrained)));
     }
     if sentences.is_empty() { None } else { Some(sentences.join(". ")) }
+}
+
+fn evicts_pods(turn: &Disruption) -> bool {
+    matches!(turn.drain, Drain::Planned { pods: None | Some(1..), .. })
 }
 
 /// A node that is lost or not registered has no pods that still serve.

@@ -3,7 +3,7 @@
 //!
 //! A module names the inputs of its generated files in `local.review`, and other values are shown
 //! by default. Only the blocks of built-in modules are folded. Folding similar handwritten
-//! resources by their text was rejected, and so was an HTML diagram of all jobs.
+//! resources by their text was rejected.
 
 use std::collections::BTreeSet;
 
@@ -21,16 +21,23 @@ use super::sections::{host_label, host_of, is_state_only};
 use super::settings::KUBERNETES_DOCUMENTS;
 use super::value::{Position, connection, is_multi_line, one_line};
 use super::value_diff::{names, push_difference};
-use super::{action, grouped};
-use crate::wording::text::{listed, some_of};
+use super::{action, creation, grouped};
+use crate::wording::text::{count, listed, some_of};
 
 /// Attributes that only connect the resources of a module, or that the summary describes.
 const WIRING: [&str; 6] =
     ["ca", "ca_certificate_pem", "cluster", "endpoints", "reload_on", "restart_on"];
 
 /// The same for new objects. A later change of these attributes is shown.
-const WIRING_OF_NEW: [&str; 12] = [
+const WIRING_OF_NEW: [&str; 19] = [
     "address",
+    "binary_checksums",
+    "cni_plugins",
+    "containerd",
+    "manifest",
+    "node_name",
+    "other_api_servers",
+    "runc",
     "ca_file",
     "cert_file",
     "client_url",
@@ -62,7 +69,12 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
         let hosts: Vec<String> = hosts.into_iter().collect();
         rows.extend(listed("Hosts:", &hosts).into_iter().map(|line| Row::of(Kind::Reason, line)));
     }
-    for (_, block) in grouped(objects.map(|object| (object.addr.config(), object))) {
+    // The summary describes a new Kubernetes cluster better than its hundred resources do.
+    let is_counted = plan.objects.iter().any(creation::creates_kubernetes);
+    let (counted, objects): (Vec<&PlannedObject>, Vec<&PlannedObject>) =
+        objects.partition(|object| is_counted && object.change.action() == Action::Create);
+    rows.extend(counts_by_module(&counted));
+    for (_, block) in grouped(objects.into_iter().map(|object| (object.addr.config(), object))) {
         rows.push(title(plan, &block));
         let remaining = block.iter().filter(|object| object.change.after().is_some());
         let parts = remaining.clone().flat_map(|object| {
@@ -80,6 +92,19 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
         }
     }
     rows
+}
+
+/// `+ module.etcd: create 40 resources`, for each module that the root module calls.
+fn counts_by_module(objects: &[&PlannedObject]) -> Vec<Row> {
+    let calls = objects.iter().filter_map(|object| Some((&object.addr.module.0.first()?.0, ())));
+    let row = |(call, objects): (_, Vec<()>)| {
+        Row::new(
+            0,
+            Mark::Add,
+            format!("module.{call}: create {}", count(objects.len(), "resource")),
+        )
+    };
+    grouped(calls).into_iter().map(row).collect()
 }
 
 /// `~ module.etcd.etcd_service.member: update on infra0, infra1 (main.hcl:15)`
@@ -165,9 +190,7 @@ fn details(plan: &Plan, object: &PlannedObject) -> Vec<Vec<Row>> {
         }
         let is_wiring = WIRING.contains(&&**name)
             || before.is_none() && WIRING_OF_NEW.contains(&&**name)
-            // The summary names its objects.
-|| before.is_none() && &**name == "manifest"
-|| &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
+            || &**name == "certificate_pem" && new.is_some_and(Value::is_unknown);
         if !is_wiring && !is_hidden(object, plan.options.goal, name, [old, new]) {
             parts.extend(flat_diff(1, name, old, new));
         }
@@ -191,7 +214,7 @@ fn is_repeated_kubernetes_setting(
     }
     // The summary has each changed field, but hides the values of environment variables.
     sides.into_iter().flatten().all(|yaml| {
-        let fields = yaml.as_str().and_then(fields::of_yaml);
+        let fields = yaml.as_str().and_then(fields::of_declared);
         fields.is_some_and(|fields| !fields.keys().any(|path| fields::may_be_secret(path)))
     })
 }

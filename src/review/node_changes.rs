@@ -7,13 +7,13 @@ use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::kubeadm::CLUSTER;
-use quorate_providers::kubeadm::resource::{cluster, manifest};
+use quorate_providers::kubeadm::resource::{cluster, join, manifest};
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
 use super::sections::host_of;
-use super::settings::{Comparison, text};
-use super::{folded, grouped};
+use super::settings::{Comparison, Setting, previous, text};
+use super::{creation, folded, grouped};
 use crate::wording::text::{count, some_of};
 
 /// Returns true for an object that configures or runs kubeadm.
@@ -42,6 +42,11 @@ pub fn changes(
     comparisons: &[Comparison<'_>],
     order: &[Disruption],
 ) -> Vec<Change> {
+    let new_cluster = objects.iter().find(|object| creation::creates_kubernetes(object));
+    if let Some(cluster) = new_cluster.and_then(|object| object.change.after()) {
+        let description = creation::describe_kubernetes(cluster, objects);
+        return vec![Change { kind: ChangeKind::Create, description }];
+    }
     let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
     let upgrade = upgrade(order).or_else(|| release_switch(order));
@@ -95,7 +100,10 @@ fn release_switch(order: &[Disruption]) -> Option<Described> {
             _ => None,
         })?;
     let line = match emulated {
-        Some(emulated) => format!("Upgrade the control plane to {to}, emulating {emulated}"),
+        Some(emulated) => format!(
+            "Upgrade the control plane to {to}, emulating {emulated}. The kubelets keep {emulated} \
+             until you delete `emulated_version`"
+        ),
         None => format!("Roll back the control plane from {from} to {to}"),
     };
     Some((ChangeKind::Upgrade, line))
@@ -122,16 +130,31 @@ fn settings<'c>(
             if is_routine(comparison, setting) {
                 lines.insert((ChangeKind::Reconfigure, format!("Change {setting}")));
             } else {
-                under_access.insert(setting.name());
+                under_access.insert(brief_name(setting));
             }
         }
     }
     let mut lines: Vec<Described> = lines.into_iter().collect();
     if !under_access.is_empty() {
-        let settings = count(under_access.len(), "Kubernetes setting");
-        lines.push((ChangeKind::Reconfigure, format!("Change {settings}, listed under Access")));
+        let names = some_of(under_access);
+        lines.push((ChangeKind::Reconfigure, format!("Change {names} (see Access below)")));
     }
     lines
+}
+
+/// `--oidc-issuer-url`, `the volume audit`, `policy.yaml`. `Access` has the whole path.
+fn brief_name(setting: &Setting) -> String {
+    if setting.attribute == "control_plane_files" {
+        return setting.key.rsplit('/').next().unwrap_or_default().to_owned();
+    }
+    if setting.attribute != "cluster_configuration" {
+        return setting.name();
+    }
+    match setting.key.splitn(3, '.').collect::<Vec<_>>()[..] {
+        [_, "extraArgs", flag] => format!("--{flag}"),
+        [_, "extraVolumes", volume] => format!("the volume {volume}"),
+        _ => setting.name(),
+    }
 }
 
 /// Returns what only the resource types know, such as drift and renewals. Each node repeats the
@@ -140,11 +163,9 @@ fn notes(objects: &[&PlannedObject]) -> Vec<Described> {
     let mut shown = BTreeSet::new();
     let mut lines = Vec::new();
     for object in objects.iter().filter(|object| has_notes_in_summary(object)) {
-        let is_new = is_managed_cluster(object) && object.change.action() == Action::Create;
-        let kind = if is_new { ChangeKind::Create } else { ChangeKind::Reconfigure };
         for note in object.change.planned().into_iter().flat_map(|planned| &planned.notes) {
             if shown.insert(note) {
-                lines.push((kind, as_sentence(note)));
+                lines.push((ChangeKind::Reconfigure, as_sentence(note)));
             }
         }
     }
@@ -171,8 +192,9 @@ fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
         .iter()
         .any(|object| is_managed_cluster(object) && object.change.action() == Action::Delete);
     let joins = objects.iter().filter(|object| &*object.addr.block.kind == "kubeadm_join");
-    let nodes = joins.filter_map(|PlannedObject { change, .. }| {
+    let nodes = joins.filter_map(|object @ PlannedObject { change, .. }| {
         let action = match change.action() {
+            Action::Create if previous(object).is_some() => (ChangeKind::AddNode, "Rejoin"),
             Action::Create => (ChangeKind::AddNode, "Add"),
             Action::Replace => (ChangeKind::ReplaceNode, "Replace"),
             Action::Delete if is_destroyed => (ChangeKind::Destroy, "Destroy Kubernetes on"),
@@ -185,12 +207,14 @@ fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
             [Some(old), Some(new)] if old != new => format!("{old} with {new}"),
             [old, new] => new.or(old)?.to_owned(),
         };
-        Some((action, name))
+        let is_worker = change.after().or(change.before()).is_some_and(join::is_worker);
+        let role = if is_worker && !is_destroyed { "worker" } else { "node" };
+        Some(((action, role), name))
     });
     let mut lines = Vec::new();
-    for ((kind, verb), names) in grouped(nodes) {
-        let noun = if names.len() == 1 { "node" } else { "nodes" };
-        lines.push((kind, format!("{verb} the {noun} {}", some_of(names))));
+    for (((kind, verb), role), names) in grouped(nodes) {
+        let plural = if names.len() == 1 { "" } else { "s" };
+        lines.push((kind, format!("{verb} the {role}{plural} {}", some_of(names))));
     }
     lines
 }

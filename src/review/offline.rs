@@ -23,6 +23,9 @@ pub struct Offline {
     state_age_seconds: Option<i64>,
     assumed: Vec<String>,
     not_checked: Vec<String>,
+    /// The assumptions in one line.
+    #[serde(skip)]
+    brief: String,
 }
 
 impl Offline {
@@ -30,12 +33,17 @@ impl Offline {
         let Assumptions { now, recorded_at, new_hosts, withheld_variables } = assumptions;
         let mut assumed =
             vec!["The hosts are as the state records them, and the members are healthy".to_owned()];
+        let mut brief = "It assumes healthy hosts without drift".to_owned();
         if !new_hosts.is_empty() {
-            assumed.push(format!("Empty, and like the other hosts: {}", some_of(new_hosts)));
+            let names = some_of(new_hosts);
+            assumed
+                .push(format!("These are fresh machines with the same OS as the others: {names}"));
+            brief += &format!(", and a fresh OS on {names}");
         }
         if !withheld_variables.is_empty() {
             let names = some_of(withheld_variables.iter().map(|name| format!("var.{name}")));
             assumed.push(format!("Unchanged, with every value that is made from it: {names}"));
+            brief += &format!(", and no change of {names}");
         }
         let recorded = recorded_at.as_deref().and_then(unix_time);
         Offline {
@@ -43,10 +51,21 @@ impl Offline {
             state_age_seconds: recorded.map(|recorded| now.saturating_sub(recorded).max(0)),
             assumed,
             not_checked: NOT_CHECKED.map(str::to_owned).into(),
+            brief,
         }
     }
 
-    pub fn fields(&self) -> [Field; 3] {
+    /// Returns the two lines that precede a summary.
+    pub fn field(&self) -> Field {
+        let mut offline = "This preview has read no host, and cannot be applied".to_owned();
+        if let Some(age) = self.state_age_seconds {
+            offline += &format!(". The state is {} old", duration(age));
+        }
+        ("Offline", vec![offline, self.brief.clone()])
+    }
+
+    /// Returns all that there is to say, for a view that can collapse it.
+    pub fn details(&self) -> [Field; 3] {
         let state = match (&self.state_time, self.state_age_seconds) {
             (Some(time), Some(age)) => format!("The state is {} old ({time})", duration(age)),
             _ => "The state is empty, or records no run".to_owned(),
@@ -88,7 +107,7 @@ mod tests {
             let recorded_at = Some("2026-01-01T00:00:00Z".to_owned());
             let now = NEW_YEAR + seconds;
             let offline = Offline::of(&Assumptions { now, recorded_at, ..Assumptions::default() });
-            let [(_, lines), ..] = offline.fields();
+            let [(_, lines), ..] = offline.details();
             assert_eq!(lines[1], format!("The state is {expected} old (2026-01-01T00:00:00Z)"));
         }
     }

@@ -11,8 +11,6 @@ pub struct Overview {
     pub downtime: Vec<String>,
     /// What is deleted, or no longer served.
     pub data_loss: Vec<String>,
-    /// The order of the changes to each cluster and control plane.
-    pub orders: Vec<OrderTable>,
 }
 
 impl Overview {
@@ -30,12 +28,4 @@ impl Overview {
         self.changes.extend(changes.iter().map(|change| line(&change.description)));
         self.downtime.extend(downtime.map(line));
     }
-}
-
-/// The members or nodes that change, in order.
-pub struct OrderTable {
-    /// The headings of the columns.
-    pub columns: &'static [&'static str],
-    /// A cell for each column.
-    pub rows: Vec<Vec<String>>,
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::plan::{Plan, PlannedObject};
+use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::host_checks::EarlierData;
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind, Rollout};
 use quorate_engine::scope::Extent;
@@ -13,20 +13,23 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, UnitVerb};
 use quorate_operations::clients::locked_out;
 use quorate_providers::attrs;
+use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind, changes, settings_outside_clusters};
 use super::control_plane::{self, KubernetesSummary};
+use super::creation::Creation;
 use super::node_changes::is_kubeadm;
 use super::offline::Offline;
-use super::rollout::{self, TurnRow};
+use super::rollout;
 use super::schemas::is_member;
+use super::sections::host_of;
 use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
-    Access, OrderTable, Overview, SealedKeys, access, ca_rotation, data_loss, earlier_data, folded,
-    grouped, held_back, new_quorate,
+    Access, Overview, Rollback, RollbackKind, SealedKeys, Timeline, access, ca_rotation, data_loss,
+    earlier_data, folded, grouped, held_back, new_quorate,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -45,6 +48,10 @@ pub struct Summary {
     clusters: Vec<ClusterSummary>,
     kubernetes: Vec<KubernetesSummary>,
     other_changes: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    creation: Option<Creation>,
+    order: Timeline,
+    rollback: Rollback,
     safeguards: Vec<String>,
     warnings: Vec<String>,
     held_back: Vec<String>,
@@ -63,7 +70,10 @@ pub struct Summary {
     is_files_only: bool,
 }
 
-fn plain_lines<S: serde::Serializer>(lines: &[Help], serializer: S) -> Result<S::Ok, S::Error> {
+pub(super) fn plain_lines<S: serde::Serializer>(
+    lines: &[Help],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(lines.iter().map(Help::plain))
 }
 
@@ -77,7 +87,9 @@ struct ClusterSummary {
     #[serde(serialize_with = "plain_lines")]
     in_progress: Vec<Help>,
     changes: Vec<Change>,
-    order: Vec<TurnRow>,
+    /// True if any member joins, restarts or leaves.
+    #[serde(skip)]
+    has_rollout: bool,
     downtime: Option<String>,
     earlier_data: Vec<EarlierData>,
 }
@@ -98,7 +110,7 @@ impl Summary {
             held_back.push(REMOVAL_NEEDS_QUORUM.to_owned());
         }
         let comparisons = Comparison::all(plan);
-        let OutsideEtcd { of_kubernetes, rest } = OutsideEtcd::of(plan, &modules);
+        let OutsideEtcd { of_kubernetes, mut rest } = OutsideEtcd::of(plan, &modules);
         let mut kubernetes = KubernetesSummary::all(plan, &of_kubernetes, &comparisons);
         let mut clusters = Vec::new();
         for module in &modules {
@@ -110,7 +122,13 @@ impl Summary {
             }
             clusters.push(cluster);
         }
+        let creation = Creation::of(plan, clusters.iter().any(ClusterSummary::is_new));
         let mut other_changes = lost_host_changes(plan);
+        let prepared = take_preparation(plan, &mut rest);
+        // The field `Hosts` has the details of that.
+        if creation.is_none() {
+            other_changes.extend(prepared);
+        }
         if !modules.is_empty() || !kubernetes.is_empty() {
             other_changes.extend(changes_outside_clusters(&rest));
         }
@@ -120,14 +138,22 @@ impl Summary {
             .filter(|comparison| rest.contains(&comparison.object.addr))
             .collect();
         other_changes.extend(settings_outside_clusters(&outside));
+        let order = Timeline::of(plan);
+        let access = access::of(plan, &comparisons);
+        let of_etcd = clusters.iter().flat_map(|cluster| &cluster.changes);
+        let all = of_etcd.chain(kubernetes.iter().flat_map(|cluster| &cluster.changes));
+        let kinds = all.map(|change| change.kind).collect();
         Summary {
             clusters,
             kubernetes,
             other_changes,
+            creation,
+            rollback: Rollback::of(plan, &comparisons, &kinds, &access, &order),
+            order,
             safeguards: rollout::safeguards(&plan.safeguards),
             warnings: warnings.into_iter().map(str::to_owned).collect(),
             held_back,
-            access: access::of(plan, &comparisons),
+            access,
             locked_out: locked_out(plan).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
             deleted: data_loss::deleted(plan),
@@ -143,21 +169,38 @@ impl Summary {
         &self.access
     }
 
-    /// Returns the changes, downtime, data loss and order of all clusters together.
+    /// Returns the steps in order.
+    pub fn order(&self) -> &Timeline {
+        &self.order
+    }
+
+    /// Returns how to undo the plan.
+    pub fn rollback(&self) -> &Rollback {
+        &self.rollback
+    }
+
+    /// Returns the last line of a plan that cannot be undone.
+    pub fn last_line(&self) -> Option<&'static str> {
+        let is_final = self.rollback.kind == RollbackKind::Impossible && !self.is_files_only;
+        is_final.then_some("This change cannot be undone.")
+    }
+
+    /// Returns all assumptions of an offline plan, of which [`Summary::fields`] has the gist.
+    pub fn assumptions(&self) -> Vec<Field> {
+        self.offline.iter().flat_map(Offline::details).collect()
+    }
+
+    /// Returns the changes, downtime and data loss of all clusters together.
     pub fn overview(&self) -> Overview {
         let data_loss = self.losses(&Invocation::default());
         let mut overview = Overview { data_loss, ..Overview::default() };
         for cluster in &self.clusters {
             let subject = if self.clusters.len() > 1 { Some(cluster.name.as_str()) } else { None };
             overview.add(subject, &cluster.changes, cluster.downtime.as_deref());
-            overview.orders.push(rollout::table(&cluster.order));
         }
         for cluster in &self.kubernetes {
             let subject = if self.kubernetes.len() > 1 { cluster.name() } else { "Kubernetes" };
             overview.add(Some(subject), &cluster.changes, cluster.downtime.as_deref());
-            let turns = cluster.turns().into_iter().zip(1..);
-            let rows = turns.map(|(turn, number)| vec![format!("{number}. {turn}")]).collect();
-            overview.orders.push(OrderTable { columns: &["Order of the nodes"], rows });
         }
         overview.changes.extend(self.other_changes.clone());
         overview.changes.extend(self.held_back.iter().map(|line| format!("Held back: {line}")));
@@ -187,7 +230,7 @@ impl Summary {
     /// Returns the fields to show, the most important last. There are none if a real plan affects
     /// no cluster and no access, deletes no data, reaches all hosts and excludes nothing.
     pub fn fields(&self, invocation: &Invocation) -> Vec<Field> {
-        let mut fields: Vec<Field> = self.offline.iter().flat_map(Offline::fields).collect();
+        let mut fields: Vec<Field> = self.offline.iter().map(Offline::field).collect();
         fields.extend(self.clusters.iter().flat_map(|cluster| cluster.fields(invocation)));
         let mut losses = self.losses(invocation);
         let old_data: Vec<String> = (self.clusters.iter())
@@ -210,8 +253,12 @@ impl Summary {
             if losses.is_empty() && !self.is_files_only {
                 losses.push("None".to_owned());
             }
-            fields.extend(self.kubernetes.iter().flat_map(KubernetesSummary::fields));
+            fields.extend(self.kubernetes_fields());
             fields.push(("Other", self.other_changes.clone()));
+            // Where no etcd runs, nothing can go down, and nothing is backed up.
+            if !self.is_files_only {
+                fields.extend(self.rollout_fields(invocation));
+            }
             fields.push(("Safeguards", self.safeguards.clone()));
             if !self.warnings.is_empty() {
                 fields.push(("Warnings", vec![self.warnings.join("; ")]));
@@ -225,7 +272,52 @@ impl Summary {
             ("Data loss", losses),
         ]);
         fields.retain(|(_, lines)| !lines.is_empty());
+        // The clusters that a plan creates have no condition between their changes.
+        fields.dedup_by(|(label, lines), (previous, earlier)| {
+            let is_same = label == previous;
+            if is_same {
+                earlier.append(lines);
+            }
+            is_same
+        });
         fields
+    }
+
+    fn kubernetes_fields(&self) -> Vec<Field> {
+        let mut fields = Vec::new();
+        for cluster in &self.kubernetes {
+            let [condition, changes] = cluster.fields();
+            if !cluster.is_new() || self.kubernetes.len() > 1 {
+                fields.push(condition);
+            }
+            fields.push(changes);
+        }
+        fields
+    }
+
+    /// Returns the fields about how the changes of all clusters happen.
+    fn rollout_fields(&self, invocation: &Invocation) -> [Field; 7] {
+        let nothing = Creation::default();
+        let creation = self.creation.as_ref().unwrap_or(&nothing);
+        let rollback = self.rollback.description.iter().map(|line| invocation.text(line.clone()));
+        [
+            ("Permanent", creation.permanent.clone()),
+            ("Hosts", creation.hosts.clone()),
+            ("Order", [self.order.lines(), creation.order.clone()].concat()),
+            ("Keys", creation.keys.clone()),
+            ("Backups", creation.backups.clone()),
+            ("Downtime", self.downtime()),
+            ("Rollback", rollback.collect()),
+        ]
+    }
+
+    fn downtime(&self) -> Vec<String> {
+        let of_etcd = self.clusters.iter().filter_map(|it| Some((&*it.name, it.downtime_line()?)));
+        let of_kubernetes =
+            self.kubernetes.iter().filter_map(|it| Some((it.name(), it.downtime_line()?)));
+        let is_ambiguous = self.clusters.len() > 1 || self.kubernetes.len() > 1;
+        let line = |(name, line)| if is_ambiguous { format!("{name}: {line}") } else { line };
+        of_etcd.chain(of_kubernetes).map(line).collect()
     }
 }
 
@@ -280,9 +372,9 @@ impl ClusterSummary {
         let downtime = if is_files_only {
             None
         } else if has_change(ChangeKind::Destroy) {
-            Some("Permanent: all members stop".to_owned())
+            Some("Permanent: all etcd members stop".to_owned())
         } else if is_down {
-            Some("The cluster may be unavailable until its members recover".to_owned())
+            Some("etcd may be unavailable until its members recover".to_owned())
         } else if rotates_ca && is_running && members.iter().all(changes_outside_rollout) {
             // An expired CA is replaced on all members together.
             Some("All members restart at once".to_owned())
@@ -294,7 +386,6 @@ impl ClusterSummary {
             during_restarts.or_else(|| pause_for_lost_hosts(&members, &rollouts))
         };
         let name = cluster_name(module);
-        let order = rollouts.into_iter().flat_map(rollout::turns).collect();
         let earlier_data = plan.earlier_data.iter().filter(|found| found.member.module == *module);
         let earlier_data = earlier_data.cloned().collect();
         Some(ClusterSummary {
@@ -303,29 +394,67 @@ impl ClusterSummary {
             is_files_only,
             in_progress,
             changes,
-            order,
+            has_rollout: !rollouts.is_empty(),
             downtime,
             earlier_data,
         })
     }
 
-    fn fields(&self, invocation: &Invocation) -> [Field; 5] {
-        let mut downtime = Vec::new();
-        if !self.changes.is_empty() && !self.is_files_only {
-            let line = self.downtime.as_deref().unwrap_or(rollout::no_downtime(&self.order));
-            downtime.push(line.to_owned());
+    fn is_new(&self) -> bool {
+        self.changes.iter().any(|change| change.kind == ChangeKind::Create)
+    }
+
+    /// Returns its line in the field `Downtime`, unless nothing changes for a running cluster.
+    fn downtime_line(&self) -> Option<String> {
+        if self.changes.is_empty() || self.is_files_only {
+            return None;
+        }
+        if self.is_new() && self.downtime.is_none() {
+            return None;
+        }
+        Some(self.downtime.as_deref().unwrap_or(rollout::no_downtime(self.has_rollout)).to_owned())
+    }
+
+    fn fields(&self, invocation: &Invocation) -> [Field; 3] {
+        let mut condition = vec![format!("{}: {}", self.name, self.condition)];
+        // Its changes say that it does not exist yet.
+        if self.is_new() && !self.is_files_only {
+            condition.clear();
         }
         [
-            ("Cluster", vec![format!("{}: {}", self.name, self.condition)]),
+            ("etcd", condition),
             (
                 "Unfinished",
                 self.in_progress.iter().map(|line| invocation.text(line.clone())).collect(),
             ),
             ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
-            ("Order", rollout::rows(&self.order)),
-            ("Downtime", downtime),
         ]
     }
+}
+
+/// Takes from `objects` those that prepare a host for the first time, or that undo its whole
+/// preparation, and describes them.
+fn take_preparation(plan: &Plan, objects: &mut Vec<&PlannedObject>) -> Vec<String> {
+    let is_preparation = |object: &PlannedObject| {
+        plan.builtin.contains_key(&object.addr)
+            && BuiltinBlock::of(&object.addr) == Some(BuiltinBlock::HostPreparation)
+    };
+    let mut lines = Vec::new();
+    for (action, lead) in [(Action::Create, "Prepare"), (Action::Delete, "Undo the preparation of")]
+    {
+        let preparation = plan.objects.iter().filter(|object| is_preparation(object));
+        let others = preparation.filter(|object| object.change.action() != action);
+        let partly_changed: BTreeSet<&str> = others.filter_map(host_of).collect();
+        let taken = objects.extract_if(.., |object| {
+            is_preparation(object)
+                && host_of(object).is_some_and(|host| !partly_changed.contains(host))
+        });
+        let names: BTreeSet<&str> = taken.filter_map(host_of).collect();
+        if !names.is_empty() {
+            lines.push(format!("{lead} {}: container runtime and kernel settings", some_of(names)));
+        }
+    }
+    lines
 }
 
 /// Returns true if there are members among `objects`, and all are on directory hosts.
@@ -509,7 +638,7 @@ fn changes_outside_clusters(objects: &[&PlannedObject]) -> Vec<String> {
     }
     if !counted.is_empty() {
         let resources = count(counted.len(), "resource");
-        lines.push(format!("{resources} outside of etcd: {}", folded::actions(&counted)));
+        lines.push(format!("{resources} outside of the clusters: {}", folded::actions(&counted)));
     }
     lines
 }

@@ -201,7 +201,7 @@ async fn query_members(
     }
     // Members on other hosts may respond although these do not.
     if lines.is_empty() {
-        lines.push(help!("The cluster's condition is unknown. {}", check_help()));
+        lines.push(help!("The condition of etcd is unknown. {}", check_help()));
     }
     Condition { lines, problem }
 }

@@ -13,6 +13,7 @@ use crate::view::json::stream::Stream;
 use crate::view::plan::render;
 use crate::view::progress::{Command, Progress, write_summary};
 use crate::view::state::write_outputs;
+use crate::view::summary::write_last_line;
 
 /// How often to redraw the live rows and to check for long-running operations.
 const TICK: Duration = Duration::from_millis(200);
@@ -61,14 +62,22 @@ impl Reporter {
         done
     }
 
-    /// Prints a newly created plan.
-    pub fn report_plan(&self, context: &mut Context, plan: &Plan) -> Result<(), Stop> {
+    /// Prints a newly created plan, except for [its last line](Reporter::end_plan).
+    pub fn report_plan(&self, context: &mut Context, plan: &Plan) -> Result<Summary, Stop> {
         if let Reporter::Text(_) = self {
             render(plan, context.ui.view, &mut context.ui.out)?;
         }
         let summary = self.report_reviewed(context, plan);
         if let Reporter::Text(_) = self {
             context.ui.summarize(&summary.fields(&context.ui.invocation))?;
+        }
+        Ok(summary)
+    }
+
+    /// Says so if a plan cannot be undone. That follows all advice, so that it is read last.
+    pub fn end_plan(&self, context: &mut Context, summary: &Summary) -> Result<(), Stop> {
+        if let Reporter::Text(_) = self {
+            write_last_line(&mut context.ui.last_page(), summary)?;
         }
         Ok(())
     }

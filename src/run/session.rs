@@ -36,7 +36,7 @@ use quorate_transport::login::Login;
 use tokio::sync::watch;
 
 use crate::args::{VariableArgs, WorkArgs};
-use crate::backend::{self, WORKING_DIR, audit, versions};
+use crate::backend::{self, WORKING_DIR, audit, missing_state, versions};
 use crate::files::releases;
 use crate::keys::identity::LocalIdentity;
 use crate::keys::signing::{self, KeyFile};
@@ -423,6 +423,9 @@ impl Session {
             Overwrite::IfNewer,
         )?;
         context.diagnostics.extend_with(unfinished(locked.state()));
+        if self.inputs.config.settings.backend.is_none() {
+            context.diagnostics.extend_with(missing_state::warning(&locked));
+        }
         // Print warnings about earlier runs now. They no longer hold once this run has finished.
         context.ui.report(&context.diagnostics.split_off(earlier), &context.sources);
         Ok(locked)

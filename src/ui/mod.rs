@@ -213,7 +213,7 @@ pub const DESTROY: Question = Question {
 
 /// The prompt for `restore`.
 pub const RESTORE: Question = Question {
-    title: "Do you want to replace the data of this cluster?",
+    title: "Do you want to replace the data of this etcd cluster?",
     explanation: "All members will be stopped. One starts with this data, and the others join it.",
     unattended: "Review the plan and run the command again with -confirm=NAME, or in a terminal.",
 };

@@ -213,6 +213,7 @@ mod tests {
         let report = Ok(NodeReport {
             emulating: None,
             machine_id: None,
+            causes: Vec::new(),
             version: Some("1.34.3".to_owned()),
             api_server: None,
             certificates: Vec::new(),

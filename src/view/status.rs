@@ -26,7 +26,7 @@ const WIDTH: usize = 100;
 /// Writes one table row per member, the members' errors, and the age of the backups.
 pub fn write_cluster(page: &mut Page<'_>, cluster: &ClusterStatus, now: i64) -> io::Result<()> {
     let title = match &cluster.id {
-        Some(id) => &format!("Cluster {id}, seen from {}:", cluster.seen_from),
+        Some(id) => &format!("etcd cluster {id}, seen from {}:", cluster.seen_from),
         None => "These members do not respond. This is what is known about them:",
     };
     page.line(page.paint(Tone::Bold, clean(title)))?;
@@ -150,9 +150,9 @@ pub fn steps_without_state(
     lines
 }
 
-/// `Cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
+/// `etcd cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
 pub fn condition(cluster: &ClusterStatus) -> Help {
-    let Some(id) = &cluster.id else { return help!("No member responds.") };
+    let Some(id) = &cluster.id else { return help!("No etcd member responds.") };
     let voters = cluster.voters();
     let down = cluster.down();
     let missing = majority(voters).saturating_sub(voters - down.len());
@@ -184,7 +184,7 @@ pub fn condition(cluster: &ClusterStatus) -> Help {
     let after_reboot = after_reboot(cluster);
     let health = health(cluster.healthy(), voters);
     let id = clean(id);
-    help!("Cluster {id}: {health}.{after_reboot}{}", problem)
+    help!("etcd cluster {id}: {health}.{after_reboot}{}", problem)
 }
 
 /// Returns a line with the fault tolerance that a reboot would leave, if that is lower.
@@ -340,11 +340,11 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             conditions(&[cluster, removed.clone()]),
             [
                 "Not responding, and listed by no cluster that responds: c.",
-                "Cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
+                "etcd cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
             ]
             .map(Help::from)
         );
-        assert_eq!(conditions(&[removed]), ["No member responds.".into()]);
+        assert_eq!(conditions(&[removed]), ["No etcd member responds.".into()]);
     }
 
     #[test]
@@ -377,7 +377,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             ],
             ..ClusterStatus::default()
         };
-        let healthy = "Cluster cdf8: 2 of 3 voting members healthy, tolerates no failures.";
+        let healthy = "etcd cluster cdf8: 2 of 3 voting members healthy, tolerates no failures.";
         assert_eq!(condition(&cluster).plain(), healthy);
         let shown = |cluster: &ClusterStatus| {
             let mut out = Vec::new();

@@ -55,7 +55,7 @@ fn offline_plan_has_the_json_of_the_real_plan_and_cannot_be_applied() {
     assert_eq!(offline, real);
     for format in ["", "-markdown", "-html"] {
         let shown = succeeds(&workspace, &format!("quorate show {format} offline"));
-        assert!(shown.contains("No host was contacted") && shown.contains("log-level"), "{shown}");
+        assert!(shown.contains("cannot be applied") && shown.contains("log-level"), "{shown}");
     }
 
     assert!(refused(&workspace, "quorate apply offline", 1).contains("Cannot apply an offline"));

@@ -123,6 +123,8 @@ fn following_advice_repairs_the_cluster() {
             Advice::DamagedData => scenario.damaged_data(),
             // `defrag_recovers_a_full_database` covers this.
             Advice::FullDatabase => {}
+            // It advises a restore, like `NoQuorum`.
+            Advice::NeverStartedWithoutQuorum => {}
             // `data_faults` covers this.
             Advice::DataDiffers(_) => {}
             // Divergent member data cannot be provoked here. Other tests, including those of

@@ -210,7 +210,7 @@ impl Cluster {
         self.assert_cause("member_exited", &["permanently removed"]);
         let status = self.workspace.run(&["status"]).expect_exit(3).out;
         assert!(status.lines().last().unwrap().contains("2 of 2 voting"), "{status}");
-        assert!(!status.contains("No member responds"), "{status}");
+        assert!(!status.contains("No etcd member responds"), "{status}");
     }
 
     /// Goes on after a failure, so that one run shows them all.

@@ -26,16 +26,16 @@ fn review(json: &str) -> BTreeSet<String> {
         for field in ["changes", "in_progress", "downtime"] {
             lines.insert(format!("{field}: {}", cluster[field]));
         }
-        for turn in list(&cluster["order"]) {
-            let description = turn["description"].as_str().unwrap().replace(", the leader,", "");
-            lines.insert(format!("{description}: tolerates {}", turn["tolerance_during"]));
-        }
+    }
+    for step in list(&summary["order"]) {
+        let description = step["description"].as_str().unwrap().replace(", the leader,", "");
+        lines.insert(format!("{description}: tolerates {}", step["etcd"]["tolerance"]));
     }
     for cluster in list(&summary["kubernetes"]) {
         lines
             .extend(list(&cluster["changes"]).iter().map(|change| format!("Kubernetes: {change}")));
     }
-    for field in ["other_changes", "set_aside", "deleted", "forgotten_keys"] {
+    for field in ["other_changes", "set_aside", "deleted", "forgotten_keys", "rollback"] {
         lines.insert(format!("{field}: {}", summary[field]));
     }
     lines.insert(format!("{} safeguards", list(&summary["safeguards"]).len()));
@@ -85,7 +85,7 @@ fn upgrade_and_replacement_plan_the_same_offline() {
     lab::lab(&["reset", "h1", "h2", "h3", "h4"]);
     let workspace = Workspace::services("3.5.36");
     workspace.with_inputs("snapshots = {}");
-    assert_same_offline(&workspace, "does not exist yet");
+    assert_same_offline(&workspace, "Create an etcd");
     workspace.run(&APPLY).expect_exit(0);
     assert_same_offline(&workspace, "No changes");
 

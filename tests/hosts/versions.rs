@@ -117,7 +117,7 @@ fn member_that_missed_a_downgrade_is_rebuilt() {
 
     let failed = workspace.run(&APPLY).expect_exit(3);
     assert_prints(&failed, "too new for its etcd");
-    assert!(!failed.out.contains("No member responds"), "{}", failed.out);
+    assert!(!failed.out.contains("No etcd member responds"), "{}", failed.out);
     let replace = r#"module.etcd.etcd_service.member["infra2"]"#;
     let status = workspace.run(&["status"]).expect_exit(3);
     assert_prints(&status, &format!("quorate apply -replace='{replace}'"));

@@ -16,7 +16,9 @@ use std::fs;
 use quorate_providers::modules::builtin_modules;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use crate::summary::{Applied, CONTROL_PLANE, ETCD, ONE_MEMBER, Review, arguments};
+use crate::summary::{
+    Applied, CONTROL_PLANE, ETCD, ONE_MEMBER, PREPARATION, Review, SNAPSHOT_JOB, arguments,
+};
 
 /// The value of every secret in the cases.
 const SECRET: &str = "hunter2";
@@ -42,6 +44,10 @@ impl Case {
         cases
     }
 
+    fn expects(&self, text: &str) -> bool {
+        self.expectations.iter().any(|line| line.contains(text))
+    }
+
     /// Describes how a result differs from the expectations, if it does.
     pub fn failure(&self, result: &Result<Review, String>) -> Option<String> {
         assert!(!self.expectations.is_empty(), "{} expects nothing", self.inputs);
@@ -51,6 +57,9 @@ impl Case {
             let expects_access = self.expectations.iter().any(|line| line.starts_with("access:"));
             if !expects_access && !review.access.is_empty() {
                 unmet.push("no change of access");
+            }
+            if review.access.contains("Unexplained") && !self.expects("Unexplained") {
+                unmet.push("no unexplained change");
             }
             if review.json.to_string().contains(SECRET) {
                 unmet.push("no secret");
@@ -84,7 +93,7 @@ async fn check(module: &'static str, inputs: &str, blocks: &str, file: &str) {
 }
 
 /// Returns locals with a root CA and an intermediate CA, and a sign command.
-fn foreign_ca() -> String {
+pub fn foreign_ca() -> String {
     let params = |name: &str| {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, name);
@@ -155,13 +164,7 @@ async fn inputs_of_services_leave_a_trace() {
 
 #[tokio::test(start_paused = true)]
 async fn inputs_of_the_snapshot_job_leave_a_trace() {
-    let inputs = r#"
-        host = data.host.fake["infra0"]
-        client_url = "https://10.0.0.6:2379"
-        ca_file = "/pki/ca.crt"; cert_file = "/pki/tls.crt"; key_file = "/pki/tls.key"
-        user = "backup"; password = "first"
-        s3 = local.s3"#;
-    check("etcd-snapshots", inputs, "", "etcd-snapshots").await;
+    check("etcd-snapshots", SNAPSHOT_JOB, "", "etcd-snapshots").await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -171,7 +174,5 @@ async fn inputs_of_the_control_plane_leave_a_trace() {
 
 #[tokio::test(start_paused = true)]
 async fn inputs_of_the_host_preparation_leave_a_trace() {
-    let inputs = r#"hosts = { a = data.host.fake["infra0"] }; packages = ["kubelet"]
-        containerd_version = "2.3.8"; runc_version = "1.6.1"; cni_plugins_version = "1.10.0""#;
-    check("host-preparation", inputs, "", "host-preparation").await;
+    check("host-preparation", PREPARATION, "", "host-preparation").await;
 }

@@ -103,7 +103,7 @@ async fn changes_of_nodes_have_an_order_and_a_downtime() {
     let audit = cluster.plan(&hcl(AUDIT), Goal::Converge, NOW).await;
     golden("kubernetes-audit", &audit);
     assert!(summary(&audit).lines().count() <= SCREEN, "{audit}");
-    assert_eq!(audit.matches("audit-log-path").count(), 1, "{audit}");
+    assert_eq!(audit.matches("kubernetes/audit.log").count(), 1, "{audit}");
 
     for (name, changed, goal) in [
         ("kubelets", hcl("kubelet_configuration = { maxPods = 200 }"), Goal::Converge),
@@ -114,7 +114,7 @@ async fn changes_of_nodes_have_an_order_and_a_downtime() {
     ] {
         let plan = cluster.plan(&changed, goal, NOW).await;
         golden(&format!("kubernetes-{name}"), summary(&plan));
-        assert!(goal == Goal::Destroy || !plan.contains("outside of etcd"), "{plan}");
+        assert!(goal == Goal::Destroy || !plan.contains("outside of the clusters"), "{plan}");
     }
 }
 
@@ -124,7 +124,7 @@ async fn renamed_worker_is_summarized_with_both_names() {
     let renamed = hcl("").replace("w2 =", "w3 =");
     let renamed = renamed.replace("all[name]", r#"all[name == "w3" ? "w2" : name]"#);
     let plan = cluster.plan(&renamed, Goal::Converge, NOW).await;
-    assert!(summary(&plan).contains("Replace the node w2 with w3"), "{plan}");
+    assert!(summary(&plan).contains("Replace the worker w2 with w3"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -182,11 +182,11 @@ fn with_second_member() -> String {
 async fn stopped_api_server_is_no_spare_for_new_etcd_endpoints() {
     let cluster = running(&hcl("")).await;
     let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
-    assert!(summary(&plan).contains("Downtime    None for Kubernetes"), "{plan}");
+    assert!(summary(&plan).contains("None for the Kubernetes API"), "{plan}");
 
     cluster.fakes[2].world().files.remove(API_SERVER);
     let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
-    assert!(summary(&plan).contains("Downtime    No API server is spare"), "{plan}");
+    assert!(summary(&plan).contains("No API server is spare"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -194,10 +194,10 @@ async fn node_that_has_yet_to_join_is_no_spare_for_new_etcd_endpoints() {
     let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
     let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("Add the node cp1"), "{plan}");
-    assert!(summary(&plan).contains("Downtime    No API server is spare"), "{plan}");
+    assert!(summary(&plan).contains("No API server is spare"), "{plan}");
 
     let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
-    assert!(summary(&plan).contains("Downtime    None for Kubernetes"), "{plan}");
+    assert!(summary(&plan).contains("None for the Kubernetes API"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]

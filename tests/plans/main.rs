@@ -11,10 +11,14 @@ mod cluster;
 mod inputs;
 mod kubernetes;
 mod module;
+mod readme_cluster;
 #[path = "../../simulator/tests/modules/releases.rs"]
 #[expect(dead_code, reason = "these tests need only the data source")]
 mod releases;
+mod reverts;
 mod running;
+mod silence;
+mod stories;
 mod summary;
 
 use std::fs;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate::review::Summary;
 use quorate::view::progress::{Command, Progress, write_summary};
-use quorate::view::summary::write_fields;
+use quorate::view::summary::{write_fields, write_last_line};
 use quorate::view::{Page, ViewOptions, diagnostic, markdown, plan};
 use quorate::wording::invocation::Invocation;
 use quorate_engine::apply::{Outcome, Run, Stop, apply, revalidate};
@@ -180,8 +180,9 @@ impl SimulatedCluster {
         diagnostic::render(&made.diagnostics, &made.sources, VIEW, &mut out).unwrap();
         if let Some(planning) = &made.planning {
             let summary = Summary::of(&planning.plan, made.diagnostics.iter().map(|of| of.summary));
-            write_fields(&mut Page::new(&mut out, VIEW), &summary.fields(&Invocation::default()))
-                .unwrap();
+            let mut page = Page::new(&mut out, VIEW);
+            write_fields(&mut page, &summary.fields(&Invocation::default())).unwrap();
+            write_last_line(&mut page, &summary).unwrap();
         }
         clean(&String::from_utf8(out).unwrap())
     }

@@ -8,6 +8,9 @@ use quorate_engine::config_graph::build;
 use quorate_engine::plan::{Plan, saved};
 use quorate_engine::prepare::offline;
 use quorate_engine::scope::Goal;
+use quorate_engine::world::Op;
+use regex::Regex;
+use serde_json::Value as Json;
 
 use crate::cluster::MEMBERS;
 use crate::running::{NOW, SimulatedCluster};
@@ -51,6 +54,21 @@ pub const CONTROL_PLANE: &str = r#"
     control_plane_endpoint = "10.0.0.100:6443"
 "#;
 
+/// The inputs of a snapshot job of its own.
+pub const SNAPSHOT_JOB: &str = r#"
+    host = data.host.fake["infra0"]
+    client_url = "https://10.0.0.6:2379"
+    ca_file = "/pki/ca.crt"; cert_file = "/pki/tls.crt"; key_file = "/pki/tls.key"
+    user = "backup"; password = "first"
+    s3 = local.s3
+"#;
+
+/// The inputs of a host preparation.
+pub const PREPARATION: &str = r#"
+    hosts = { a = data.host.fake["infra0"] }; packages = ["kubelet"]
+    containerd_version = "2.3.8"; runc_version = "1.6.1"; cni_plugins_version = "1.10.0"
+"#;
+
 /// A cluster for the modules that need one.
 pub const ONE_MEMBER: &str = r#"
     module "etcd" {
@@ -78,18 +96,37 @@ pub struct Review {
     /// The lines of the changes of access.
     pub access: String,
     pub json: serde_json::Value,
+    /// The steps that change a host, with all their bytes.
+    pub writes: String,
 }
 
 impl Review {
     fn of(plan: &Plan) -> Review {
         let summary = Summary::of(plan, []);
         let lines = summary.fields(&Invocation::default()).into_iter().flat_map(|(_, lines)| lines);
+        let steps = plan.objects.iter().flat_map(|object| object.change.steps());
+        let writes =
+            steps.filter(|step| step.host.is_some() && !matches!(step.op, Op::Await { .. }));
         Review {
+            writes: writes.map(|step| serde_json::to_string(step).unwrap()).collect(),
             is_no_op: plan.is_no_op(),
             text: Vec::from_iter(lines).join("\n"),
             access: Vec::from_iter(summary.access().iter().map(Access::line)).join("\n"),
             json: serde_json::to_value(&summary).unwrap(),
         }
+    }
+
+    /// Returns false if the summary only counts resources, or says that something restarts.
+    pub fn names_a_change(&self) -> bool {
+        let generic =
+            Regex::new(r"^\d+ resources?\b|with (its configured|new) settings$|^Restart \S+ on ");
+        let generic = generic.unwrap();
+        let list = |value: &Json| value.as_array().unwrap().clone();
+        let clusters = [list(&self.json["clusters"]), list(&self.json["kubernetes"])].concat();
+        let changes = clusters.iter().flat_map(|cluster| list(&cluster["changes"]));
+        let mut lines =
+            changes.map(|it| it["description"].clone()).chain(list(&self.json["other_changes"]));
+        !self.access.is_empty() || lines.any(|line| !generic.is_match(line.as_str().unwrap()))
     }
 }
 

@@ -145,7 +145,7 @@ impl Coordinator<'_> {
         }
         let mut probes = cluster.members.values().filter_map(|member| member.probe.as_ref());
         if !probes.any(ProbeResult::has_leader) {
-            let why = format!("the cluster of {first} has no quorum: no member has a leader");
+            let why = format!("the etcd cluster of {first} has no quorum: no member has a leader");
             return Some(Problem { addr: first, why });
         }
         for (addr, member) in &cluster.members {
@@ -246,7 +246,7 @@ fn is_healthy(probe: &ProbeResult) -> bool {
 
 fn unhealthy(why: &str) -> Diagnostic {
     let detail = format!("All changes were applied and are recorded in the state, but {why}.");
-    Diagnostic::external("Cluster health check failed", detail).help(help!(
+    Diagnostic::external("etcd cluster health check failed", detail).help(help!(
         "Run `{}` to see the condition of each member. Keep all data directories.",
         Quorate::Status
     ))

@@ -8,6 +8,7 @@ mod planner;
 pub mod saved;
 mod schedule;
 mod state_access;
+mod timeline;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,6 +35,7 @@ pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
 pub(crate) use planner::{clocks, observed_clusters, refuse_actions};
 pub use schedule::{Job, Schedule, schedule};
 pub use state_access::StateAccess;
+pub use timeline::{TimelineChange, TimelineEntry};
 
 /// The kind of a change, for sorting, counting and symbols.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
@@ -410,6 +412,9 @@ pub struct Plan {
     /// What the plan does to nodes and container runtimes, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disruptions: Vec<Disruption>,
+    /// The stages of the `rollouts` and the `disruptions` together, in the order of the schedule.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub timeline: Vec<TimelineEntry>,
     /// The members of the clusters that the plan changes, waits for or warns about.
     pub involved_members: BTreeSet<InstanceAddr>,
     /// The condition of each cluster of which no member was skipped, by its first member.

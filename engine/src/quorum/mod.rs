@@ -150,7 +150,7 @@ pub enum UnsafeChange {
     },
     /// The cluster has no quorum, so restarting a surviving member can only do harm.
     #[error(
-        "the cluster has no quorum: {up} of {voters} members are up, {} are needed{}",
+        "the etcd cluster has no quorum: {up} of {voters} members are up, {} are needed{}",
         majority(*.voters),
         down_suffix(.down)
     )]
@@ -263,7 +263,7 @@ impl UnsafeChange {
 
 fn regain_quorum_help() -> Help {
     help!(
-        "The cluster has lost quorum. Bring the members that are down back online with their data, \
+        "etcd has lost quorum. Bring the members that are down back online with their data, \
          and check that they can reach each other. If they are permanently lost, run `{}` to \
          rebuild the cluster from the surviving members.",
         Quorate::Restore

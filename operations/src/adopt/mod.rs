@@ -243,7 +243,7 @@ async fn probe_host(
         let detail = format!("The member on {reached_at} serves clients without TLS.");
         let help = "Quorate requires mutual TLS for clients and peers. See docs/adopt.md to enable \
                     TLS on a running cluster in stages.";
-        refused("Cluster does not use TLS", detail, help)
+        refused("etcd cluster does not use TLS", detail, help)
     })?;
     let credentials = process.credentials();
     let response = in_one_round_trip(look, &host, |ask| {

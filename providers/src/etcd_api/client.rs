@@ -226,5 +226,9 @@ impl Session<'_> {
 
 fn refused(caller: &Caller, change: &Change, why: &str, help: impl Into<Help>) -> WorldError {
     let detail = format!("Cannot {change} (request sent from {}): {why}.", caller.host);
-    error::world("Cluster change failed", detail, help!("No later steps were started. ") + help)
+    error::world(
+        "etcd cluster change failed",
+        detail,
+        help!("No later steps were started. ") + help,
+    )
 }

@@ -107,7 +107,12 @@ fn check_address(config: &Inputs) -> Option<Refusal> {
     let named = [("address", &config.address), ("user", &config.user)];
     named.into_iter().find_map(|(attr, value)| {
         let text = value.known.as_ref()?.as_ref().filter(|text| !is_ssh_word(text))?;
-        Some(invalid_host(attr, format!("`{text}` is not a valid SSH {attr}.")))
+        let mut detail = format!("`{text}` is not a valid SSH {attr}.");
+        // `init` takes machines in that form.
+        if attr == "address" && text.contains('@') {
+            detail += " Give only the address, and set the user apart, as a module's `host_user`.";
+        }
+        Some(invalid_host(attr, detail))
     })
 }
 

@@ -97,7 +97,16 @@ pub(crate) fn explain(
     host: &Host,
     obstacles: &[Obstacle],
 ) -> Diagnostic {
-    let host = host.with_address();
+    let lead = format!("If {name} stopped, its host {} could not start it:", host.with_address());
+    list_obstacles(summary, &lead, obstacles)
+}
+
+/// Lists obstacles after the sentence `lead`, and says how to remove them.
+pub(crate) fn list_obstacles(
+    summary: &'static str,
+    lead: &str,
+    obstacles: &[Obstacle],
+) -> Diagnostic {
     let mut lines = Vec::new();
     let mut help: Vec<Help> = Vec::new();
     for Obstacle { need, reason } in obstacles {
@@ -116,8 +125,7 @@ pub(crate) fn explain(
             help.push(advice);
         }
     }
-    let detail =
-        format!("If {name} stopped, its host {host} could not start it:{}", lines.concat());
+    let detail = format!("{lead}{}", lines.concat());
     Diagnostic::error(summary, detail).help(Help::join(help, "\n"))
 }
 

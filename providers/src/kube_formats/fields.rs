@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value as Json};
 
+use super::yaml::without_nulls;
+
 /// The length at which a value is shortened in a message.
 const MAX_SHOWN_LEN: usize = 200;
 
@@ -21,6 +23,23 @@ pub(crate) fn of(document: &Map<String, Json>) -> Fields {
         add(&mut fields, key, value);
     }
     fields
+}
+
+/// Returns the fields of declared settings as kubeadm gets them, or `None` if they are no mapping.
+///
+/// A null is dropped before the settings are rendered, which can change what its parent means: a
+/// flag with a null value is passed with an empty one.
+pub fn of_declared(yaml: &str) -> Option<Fields> {
+    Some(of(&parse_declared(yaml).ok()?))
+}
+
+/// Parses declared settings. Both the steps and the review of a plan begin with this.
+///
+/// # Errors
+/// Says why the text is not a YAML mapping.
+pub(crate) fn parse_declared(yaml: &str) -> Result<Map<String, Json>, String> {
+    let map: Map<String, Json> = serde_saphyr::from_str(yaml).map_err(|error| error.to_string())?;
+    Ok(without_nulls(map.into()).as_object().cloned().unwrap_or_default())
 }
 
 /// Returns the fields of a YAML document, or `None` if it is not a mapping.
@@ -133,7 +152,10 @@ pub(crate) fn describe_change(path: &str, from: &Fields, to: &Fields) -> String 
 /// Returns true for an environment variable, in which proxy passwords and cloud credentials are
 /// passed.
 pub fn may_be_secret(path: &str) -> bool {
-    path.split('.').any(|key| key == "env" || key == "extraEnvs")
+    // The user chooses the names in these lists, and could hide a mount by calling it `env`.
+    const NAMED_BY_USER: [&str; 4] = ["extraArgs", "extraVolumes", "volumeMounts", "volumes"];
+    let mut keys = path.split('.').take_while(|key| !NAMED_BY_USER.contains(key));
+    keys.any(|key| key == "env" || key == "extraEnvs")
 }
 
 /// Formats a value for a message. It may come from a host, and so have any content.

@@ -4,6 +4,7 @@
 use quorate_engine::scope::PlanOptions;
 
 use crate::members::{ALL, NAMES, assert_converges, hcl, running};
+use crate::nodes::{finding, status};
 
 const URL: &str = "https://10.77.0.99:2380";
 
@@ -69,7 +70,7 @@ async fn unknown_member_that_started_is_not_removed() {
         [(hcl(&ALL[..3], ""), replace("infra2")), (hcl(&ALL[..4], ""), PlanOptions::default())]
     {
         let Err(refused) = bench.attempt(&next, options, true).await else { panic!("planned") };
-        assert!(refused.contains("Cluster already has a learner"), "{refused}");
+        assert!(refused.contains("etcd cluster already has a learner"), "{refused}");
         assert!(refused.contains("old (") && refused.contains(URL), "{refused}");
     }
     assert_eq!((simulation.started(), simulation.describe()), (started, before));
@@ -92,5 +93,21 @@ async fn empty_plan_only_warns_about_unstarted_member() {
         assert!(planned.warnings.contains("Member was added but never started"));
         assert!(planned.warnings.contains(URL), "{}", planned.warnings);
         assert_eq!(simulation.describe(), before);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_advises_a_removal_only_while_there_is_quorum() {
+    for (members, advice) in [(3, "etcdctl member remove"), (1, "quorate restore")] {
+        let (bench, _, simulation) = running(members).await;
+        simulation.add_by_hand(URL, false);
+        let report = status(&bench).await;
+        assert!(
+            finding(&report, "member_never_started").contains(advice),
+            "{:#?}",
+            report.findings
+        );
+        let mut help = report.findings.iter().filter_map(|found| found.diagnostic.help.as_ref());
+        assert_eq!(help.any(|help| help.plain().contains("member remove")), members == 3);
     }
 }

@@ -239,3 +239,17 @@ async fn restore_refuses_only_a_lower_minor_version() {
     assert!(!cluster.restore("1.34.3", false).await.unwrap().contains("Snapshot is from"));
     assert_contains(&read(&cluster.hosts[CP1], API_SERVER), "kube-apiserver:v1.34.3");
 }
+
+#[tokio::test(start_paused = true)]
+async fn soak_period_refuses_the_snapshot_of_a_completed_upgrade() {
+    let cluster = Cluster::new().await;
+    cluster.reinstall_nodes();
+    let input = "emulated_version = \"1.33.4\"\ncontrol_plane_endpoint";
+    let soak = at("1.34.3").replace("control_plane_endpoint", input);
+    let snapshot = Some(Snapshot { path: SNAPSHOT.into(), ..cluster.bench.snapshot(2) });
+    let request = |_: &ClusterToRestore| Request { snapshot, ..Request::default() };
+    let mut session = Session::default();
+    assert!(!cluster.bench.run_restore(&soak, request, &mut session).await);
+    let versions = "from Kubernetes 1.34.3, but the control plane would run 1.33.4";
+    assert_contains(&text(&session.diagnostics), versions);
+}

@@ -66,7 +66,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     })?;
     session.review_state_access(&mut made.planning.plan, &locked, &mut context.diagnostics)?;
     let plan = &made.planning.plan;
-    reporter.report_plan(context, plan)?;
+    let summary = reporter.report_plan(context, plan)?;
     let notices = notices(context.diagnostics.iter());
     if let Err(error) = session.try_secrets(plan) {
         // Planning works without the identity.
@@ -82,6 +82,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         let next = context.ui.invocation.text(Quorate::Apply.scope(Scope::SameRun));
         context.ui.last_page().line_after_gap(format!("To plan again and apply, run: {next}"))?;
     }
+    reporter.end_plan(context, &summary)?;
     Ok(exit_status(args, plan))
 }
 

@@ -52,13 +52,14 @@ pub fn run(
     let public_keys = || settings.recipients().into_iter().collect();
     warn_about_plan(plan, &state, public_keys, &mut context.diagnostics);
     recipients::check(plan, &state, settings, key_file, &mut context.diagnostics)?;
-    reporter.report_plan(context, plan)?;
+    let summary = reporter.report_plan(context, plan)?;
     if let Some(path) = &args.out {
         plan_file::save_offline(path, &offline, &inputs, &notices(context.diagnostics.iter()))?;
         if !args.json {
             print_saved_note(context, path)?;
         }
     }
+    reporter.end_plan(context, &summary)?;
     // This comes last, so that a reviewer can read a plan without granting anything.
     trust::check_for_later_runs(&context.environment, &offline, settings).map_err(as_verdict)?;
     Ok(exit_status(args, plan))

@@ -6,7 +6,6 @@ use quorate_engine::apply::Progress;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
-use quorate_engine::quorum::majority;
 use quorate_engine::world::Host;
 use quorate_operations::backup::dating::Dating;
 use quorate_operations::backup::snapshot_file::Snapshot;
@@ -17,11 +16,12 @@ use quorate_providers::kubeadm::status::api_servers::ApiServer;
 
 use super::Terminal;
 use crate::process::context::Stop;
-use crate::review::rollout::tolerates;
-use crate::review::{Field, grouped, held_back};
+use crate::review::{Availability, Field, grouped, held_back};
 use crate::run::maintenance::printer;
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, rfc3339, some_of};
+
+const ROLLBACK: &str = "Only by another restore, from a snapshot of the data that is replaced";
 
 impl Terminal<'_> {
     /// Prints what the operator is about to approve.
@@ -47,6 +47,7 @@ impl Terminal<'_> {
                     ("Other", self.other_changes(preview)?),
                     ("Held back", held_back(&preview.plan().unreached)),
                     ("Downtime", vec![format!("{outage} {}", downtime(found))]),
+                    ("Rollback", vec![ROLLBACK.to_owned()]),
                     ("Caution", cautions),
                     ("Data loss", [vec![loss], self.diff_command(origin, found)].concat()),
                 ]
@@ -61,7 +62,7 @@ impl Terminal<'_> {
             true => "no member is serving",
             false => "serving",
         };
-        let cluster = ("Cluster", vec![format!("{name}: {condition}")]);
+        let cluster = ("etcd", vec![format!("{name}: {condition}")]);
         Ok(self.context.ui.summarize(&[vec![cluster], fields].concat())?)
     }
 
@@ -193,14 +194,12 @@ impl Terminal<'_> {
         let dropped = self.cluster.members.iter().filter(|old| !is_kept(old));
         let (left_out, removed): (Vec<_>, Vec<_>) =
             dropped.partition(|old| found.members.unreached.contains(&old.host));
-        let mut rows =
-            vec![format!("1. {} starts alone: 1 voter, tolerates no failures", first.name)];
+        let survival = |voters| Availability::of_healthy_etcd(voters).describe_etcd();
+        let mut rows = vec![format!("1. {} starts alone   {}", first.name, survival(1))];
         let mut voters = 1;
         for (member, number) in others.zip(2..) {
             voters += usize::from(!member.is_learner);
-            let size = count(voters, "voter");
-            let spare = tolerates(voters - majority(voters));
-            rows.push(format!("{number}. {} joins: {size}, {spare}", member.name));
+            rows.push(format!("{number}. {} joins          {}", member.name, survival(voters)));
         }
         for (label, members) in [("Removed", removed), ("Unreachable and left out", left_out)] {
             if !members.is_empty() {
@@ -234,7 +233,7 @@ fn new_ca(preview: &Preview, found: &Survey) -> Option<String> {
         hosts => format!("the API servers on {hosts}"),
     };
     Some(format!(
-        "The cluster gets a new CA, so every client needs the new CA certificate and a new \
+        "etcd gets a new CA, so every client needs the new CA certificate and a new \
          certificate of its own: {servers}, and all clients of `quorate cert issue`."
     ))
 }
@@ -252,7 +251,7 @@ fn foreign_data(found: &Survey) -> Vec<String> {
     }
     let describe = |(id, names)| {
         format!(
-            "Cluster {id} is on {}, but the state records {recorded}. Check that you have the \
+            "etcd cluster {id} is on {}, but the state records {recorded}. Check that you have the \
              newest state: someone may have restored since.",
             some_of(names)
         )
@@ -309,6 +308,7 @@ fn rejoin(cluster: &str, record: &ClusterRecord, found: &Survey, other: Vec<Stri
         ("Members", rows.collect()),
         ("Other", other),
         ("Downtime", vec![format!("{downtime} {other_clients}")]),
+        ("Rollback", vec![ROLLBACK.to_owned()]),
         ("Data loss", vec![backup.to_owned()]),
     ]
 }

@@ -55,7 +55,7 @@ pub struct RestoreArgs {
     /// omit to recover from the data of the surviving members.
     #[arg(value_hint = ValueHint::FilePath)]
     pub snapshot: Option<SnapshotSource>,
-    /// Skip the prompt by giving the name of the cluster, such as module.etcd.
+    /// Skip the prompt by giving the name of the etcd cluster, such as module.etcd.
     #[arg(long, value_name = "NAME")]
     pub confirm: Option<String>,
     /// Upload this etcdutl binary and use it on the hosts. Needed if they have none, or if they run
@@ -71,7 +71,7 @@ pub struct RestoreArgs {
     /// Restore etcd without rebuilding the Kubernetes control plane, which the next apply does.
     #[arg(long)]
     pub etcd_only: bool,
-    /// The cluster to restore, if there are several.
+    /// The etcd cluster to restore, if there are several.
     #[arg(long, value_name = "NAME")]
     pub target: Option<Target>,
     /// Values of input variables.

@@ -19,7 +19,7 @@ pub struct DiffArgs {
     /// The earlier snapshot: a local file, HOST:PATH, s3://BUCKET/KEY, or "latest".
     #[arg(value_hint = ValueHint::FilePath)]
     from: SnapshotSource,
-    /// The later snapshot (default: the running cluster).
+    /// The later snapshot (default: the running etcd).
     #[arg(value_hint = ValueHint::FilePath)]
     to: Option<SnapshotSource>,
 }

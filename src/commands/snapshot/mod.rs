@@ -74,7 +74,7 @@ pub enum SnapshotCommand {
         #[arg(long)]
         host: Option<String>,
     },
-    /// Show what fills a snapshot or the running cluster. Prints no values.
+    /// Show what fills a snapshot or the running etcd. Prints no values.
     #[command(after_help = "Example:\n  quorate snapshot show /backups/etcd.db")]
     Show(show::ShowArgs),
     /// List the keys that were added, changed and deleted since a snapshot. Prints no values.
@@ -186,7 +186,7 @@ fn no_single_cluster(found: usize) -> Diagnostic {
 }
 
 fn no_healthy() -> Diagnostic {
-    let detail = "No member of the cluster is healthy.";
+    let detail = "No etcd member is healthy.";
     Diagnostic::external("Cannot save a snapshot", detail)
         .help(help!("Run `{}` for details.", Quorate::Status))
 }
@@ -201,10 +201,8 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
         .retain(|cluster| SnapshotLocation::of(cluster).is_some() || Bucket::of(cluster).is_some());
     if clusters.is_empty() {
         let detail = "No cluster in the state has scheduled snapshots.";
-        let help = help!(
-            "Set `snapshots` in the cluster's module, or save one now: {}",
-            Quorate::SnapshotSave
-        );
+        let help =
+            help!("Set `snapshots` in the etcd module, or save one now: {}", Quorate::SnapshotSave);
         return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
     }
     with_hosts(None, async |hosts, _| {

@@ -16,7 +16,7 @@ const OPERATION: &str = "snapshot show";
 /// Arguments of `snapshot show`.
 #[derive(Clone, Debug, ClapArgs)]
 pub struct ShowArgs {
-    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" (default: the running cluster).
+    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" (default: the running etcd).
     #[arg(value_hint = ValueHint::FilePath)]
     snapshot: Option<SnapshotSource>,
     /// Print JSON, with every group.

@@ -9,8 +9,7 @@ use quorate_providers::pki::preview;
 use quorate_providers::tls::Certificate;
 
 use super::{Access, AccessKind};
-use crate::review::schemas::is_member;
-use crate::review::settings::{Comparison, Setting, text};
+use crate::review::settings::{Comparison, Setting, is_member_or_node, text};
 
 /// The attributes with a CA bundle, each with the process that loads it.
 const BUNDLES: [(&str, &str); 3] = [
@@ -56,7 +55,7 @@ fn compare_bundle(process: &str, bundle: &Setting) -> Vec<Access> {
 }
 
 /// Describes the CAs of a bundle, by fingerprint.
-fn cas(pem: &str) -> Option<BTreeMap<String, String>> {
+pub(super) fn cas(pem: &str) -> Option<BTreeMap<String, String>> {
     let mut cas = BTreeMap::new();
     for certificate in Certificate::bundle(pem).ok()? {
         let info = certificate.info().ok()?;
@@ -66,21 +65,20 @@ fn cas(pem: &str) -> Option<BTreeMap<String, String>> {
     Some(cas)
 }
 
-/// Describes a new certificate, except those that a built-in module gives to its own members.
+/// Describes a new certificate, except those that a built-in module gives to its own members and
+/// control plane nodes, which have a line already.
 pub fn new_holder(plan: &Plan, certificate: &Comparison<'_>) -> Option<Access> {
     if certificate.kind() != "pki_certificate" || !certificate.is_new() {
         return None;
     }
     let addr = &certificate.object.addr;
     if certificate.is_generated {
-        let mut others = plan
-            .objects
-            .iter()
-            .filter(|object| object.change.after().is_some())
-            .map(|object| &object.addr);
-        if others
-            .any(|other| other.module == addr.module && other.key == addr.key && is_member(other))
-        {
+        let mut others = plan.objects.iter().filter(|object| object.change.after().is_some());
+        if others.any(|other| {
+            other.addr.module == addr.module
+                && other.addr.key == addr.key
+                && is_member_or_node(other)
+        }) {
             return None;
         }
     }

@@ -2,7 +2,22 @@
 //!
 //! `quorate init` writes them. Listing them would bury the few lines of a first plan that matter.
 
-use crate::review::settings::{Comparison, Setting};
+use quorate_engine::plan::{Plan, PlannedObject};
+use quorate_providers::kubeadm::resource::manifest::KIND;
+
+use crate::review::creation::{cluster_fields, creates_kubernetes};
+use crate::review::settings::{Comparison, Setting, text};
+
+/// The files that `init` writes beside `main.hcl`. Each has one heredoc.
+const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");
+const CNI: &str = include_str!("../../../examples/three-machines/cni.hcl");
+
+/// The API server's mounts for the audit policy and the audit log, in Docker's notation.
+const AUDIT_VOLUMES: [&str; 2] = [
+    "/etc/kubernetes/audit:/etc/kubernetes/audit:ro",
+    "/var/log/kubernetes:/var/log/kubernetes:rw,DirectoryOrCreate",
+];
+const AUDIT_POLICY: &str = "/etc/kubernetes/audit/policy.yaml";
 
 /// The kernel modules that every Kubernetes node needs.
 const NODE_MODULES: [&str; 2] = ["overlay", "br_netfilter"];
@@ -24,8 +39,13 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
         ("host_kernel", "sysctls") => NODE_SYSCTLS.contains(&setting.key.as_str()) && value == "1",
         (_, "cluster_configuration") => match setting.key.split_once(".extraArgs.") {
             Some((_, flag)) => is_hardening_flag(flag, value),
-            None => false,
+            // A volume with the name of one of kubeadm's would replace that.
+            None => {
+                setting.key.starts_with("apiServer.extraVolumes.audit")
+                    && AUDIT_VOLUMES.contains(&value)
+            }
         },
+        (_, "control_plane_files") => setting.key == AUDIT_POLICY && value == heredoc(HARDENING),
         (_, "kubelet_configuration") => {
             setting.key == "tlsCipherSuites" && are_strong_cipher_suites(value)
         }
@@ -41,13 +61,33 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
     }
 }
 
+/// Returns true if a `kubernetes_manifest` gives a new cluster the unedited Flannel of `init`.
+pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
+    if *manifest.addr.block.kind != *KIND {
+        return false;
+    }
+    let mut own = plan.objects.iter().filter(|object| object.addr.module == manifest.addr.module);
+    let cluster = own.find(|object| creates_kubernetes(object));
+    let Some(cluster) = cluster.and_then(|object| object.change.after()) else { return false };
+    let Some(subnet) = cluster_fields(cluster).remove("networking.podSubnet") else { return false };
+    let flannel = heredoc(CNI).replace("${local.pod_subnet}", &subnet);
+    manifest.change.after().and_then(|after| text(after, "manifest")) == Some(&flannel)
+}
+
+/// Returns the text of the only heredoc in one of those files.
+fn heredoc(hcl: &str) -> String {
+    let lines = hcl.lines().skip_while(|line| !line.ends_with("<<-EOT")).skip(1);
+    let lines = lines.take_while(|line| line.trim() != "EOT");
+    lines.map(|line| format!("{}\n", line.strip_prefix("    ").unwrap_or(line))).collect()
+}
+
 fn is_hardening_flag(flag: &str, value: &str) -> bool {
     match flag {
         "profiling" => value == "false",
         "tls-cipher-suites" => are_strong_cipher_suites(value),
         "audit-log-path" => value.starts_with("/var/log/") && !value.contains(".."),
-        // The file has a line of its own.
-        "audit-policy-file" => true,
+        // Any other content of that file has a line of its own.
+        "audit-policy-file" => value == AUDIT_POLICY,
         _ => false,
     }
 }

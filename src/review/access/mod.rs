@@ -12,6 +12,8 @@ mod listeners;
 mod resources;
 mod routine;
 mod sentences;
+mod state_values;
+mod unexplained;
 
 use std::collections::BTreeSet;
 
@@ -24,6 +26,7 @@ use super::sections::host_of;
 use super::settings::{Comparison, previous};
 use super::{cluster_name, grouped, recipients};
 
+pub use initial::is_flannel_of_init;
 pub use routine::is_routine;
 
 /// The direction of a change of access.
@@ -74,6 +77,8 @@ pub enum AccessKind {
     Host,
     /// A setting of Kubernetes that is not known to be routine.
     Kubernetes,
+    /// A host gets other bytes, and no setting says why.
+    Unexplained,
 }
 
 /// One change of access.
@@ -139,7 +144,16 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
         }
     }
 
+    let listed: Vec<&Access> = found.iter().map(|(access, _)| access).collect();
+    let mut unexplained = Vec::new();
+    for comparison in comparisons {
+        let access = unexplained::access(plan, comparison, comparisons, &listed);
+        unexplained.extend(access.map(|access| (access, host_of(comparison.object))));
+    }
+    found.extend(unexplained);
+
     let mut all = recipients::access(plan);
+    all.extend(state_values::access(plan));
     all.extend(hosts::access(plan));
     all.extend(certificates::locked_out_clients(plan));
     for (mut access, hosts) in grouped(found) {
@@ -176,6 +190,9 @@ pub fn kubernetes_access(plan: &Plan) -> Vec<String> {
 }
 
 fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
+    if is_flannel_of_init(plan, comparison.object) {
+        return Vec::new();
+    }
     if let Some(whole) = resources::access(comparison) {
         return vec![whole];
     }

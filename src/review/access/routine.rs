@@ -57,7 +57,6 @@ const ETCD_FLAGS: &[&str] = &[
     "strict-reconfig-check",
     "txn-mode-write-with-shared-buffer",
     "unsafe-no-fsync",
-    "wal-dir",
     "warning-apply-duration",
     "warning-unary-request-duration",
     "watch-progress-notify-interval",
@@ -68,7 +67,6 @@ const GO_VARIABLES: &[&str] = &["GOGC", "GOMAXPROCS", "GOMEMLIMIT"];
 
 /// A member's attributes. `override_flags` only permits a flag, which is judged itself.
 const MEMBER_ATTRIBUTES: &[&str] = &[
-    "data_dir",
     "keep_data",
     "kubernetes_version",
     "learner",
@@ -189,6 +187,8 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
 fn is_routine_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
     let key = setting.key.as_str();
     match setting.attribute.as_str() {
+        "data_dir" => is_private_directory(setting),
+        "extra_args" if key == "wal-dir" => is_private_directory(setting),
         "extra_args" => ETCD_FLAGS.contains(&key.trim_start_matches("experimental-")),
         "extra_envs" => GO_VARIABLES.contains(&key),
         "image" => {
@@ -201,6 +201,17 @@ fn is_routine_for_member(member: &Comparison<'_>, setting: &Setting) -> bool {
         }
         attribute => MEMBER_ATTRIBUTES.contains(&attribute),
     }
+}
+
+/// Returns true if etcd's data goes to its default place, or to one that is plainly its own. Other
+/// trees are read by other programs: log collectors mount `/var/log`, for example.
+fn is_private_directory(setting: &Setting) -> bool {
+    if setting.new.is_none() {
+        return true;
+    }
+    let Some(path) = setting.new_text().filter(|path| !path.contains("..")) else { return false };
+    let name = path.strip_prefix("/var/lib/").and_then(|rest| rest.split('/').next());
+    name.is_some_and(|name| name.contains("etcd"))
 }
 
 fn is_routine_cluster_field(path: &str) -> bool {

@@ -168,6 +168,7 @@ fn subject_for_member(setting: &Setting) -> (AccessKind, &'static str) {
         ["urls", "address", "dns_name", "port", "loopback"].iter().any(|end| name.ends_with(end));
     match setting.attribute.as_str() {
         "user" | "extra_envs" => (Command, "How the etcd process runs"),
+        _ if name == "data_dir" || name == "--wal-dir" => (File, "Where etcd stores all data"),
         "binary_sha256" => (Software, "Which code etcd runs"),
         "peer_sans" => (Certificate, "The names in etcd's certificates"),
         _ if is_address => (Listener, "Where etcd listens or connects"),

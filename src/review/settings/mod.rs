@@ -47,6 +47,8 @@ pub struct Comparison<'p> {
     pub removes_block: bool,
     /// The differences, without those that only follow from another change.
     pub settings: Vec<Setting>,
+    /// True if an input of a generated file follows a change of a member or a node.
+    pub follows_machines: bool,
 }
 
 impl<'p> Comparison<'p> {
@@ -69,10 +71,13 @@ impl<'p> Comparison<'p> {
                 is_generated,
                 removes_block: !blocks.staying.contains(&block_of(&object.addr)),
                 settings: Vec::new(),
+                follows_machines: false,
             };
             let mut settings = comparison.own_attributes(&members);
-            let inputs = comparison.module_inputs(plan).into_iter();
-            settings.extend(inputs.filter(|input| !members.explain(input)));
+            let (followed, own): (Vec<Setting>, Vec<Setting>) =
+                comparison.module_inputs(plan).into_iter().partition(|it| members.explain(it));
+            settings.extend(own);
+            comparison.follows_machines = !followed.is_empty();
             comparison.settings = settings;
             comparisons.push(comparison);
         }
@@ -88,6 +93,7 @@ impl<'p> Comparison<'p> {
             is_generated: true,
             removes_block: false,
             settings: Vec::new(),
+            follows_machines: false,
         };
         comparison.settings = comparison.own_attributes(&derived::Members::of(plan));
         comparison
@@ -210,7 +216,7 @@ fn document_fields(yaml: &Value) -> Option<Value> {
     if yaml.is_sensitive() {
         return None;
     }
-    let mut fields = fields::of_yaml(yaml.as_str()?)?;
+    let mut fields = fields::of_declared(yaml.as_str()?)?;
     volumes::merge(&mut fields);
     let fields = fields.into_iter().map(|(path, value)| {
         let value = Value::string(value).sensitive_if(fields::may_be_secret(&path));
@@ -266,6 +272,10 @@ impl<'p> Blocks<'p> {
         let Some(host) = host_label(object) else { return Baseline::Defaults };
         // Unless the host joins, one more copy of a handwritten file or unit is a change itself.
         if !is_generated && !self.joining_hosts.contains(&host) {
+            return Baseline::Defaults;
+        }
+        // The new host may be trusted less than those that have the secret, as a worker is.
+        if !is_generated && object.change.after().is_some_and(Value::has_sensitive) {
             return Baseline::Defaults;
         }
         self.existing.get(&block_of(&object.addr)).copied().unwrap_or(Baseline::Defaults)

@@ -1,6 +1,8 @@
-//! Renders a plan as a self-contained HTML page: the summary, and every changed object in full.
+//! Renders a plan as a self-contained HTML page: the summary, a drawing of the rollout, and every
+//! changed object in full.
 
 mod escape;
+mod rollout;
 #[cfg(test)]
 mod tests;
 
@@ -11,10 +13,11 @@ use quorate_engine::world::Step;
 
 use super::notice::{Notice, Origin};
 use crate::review::{
-    Detail, Kind, Mark, Object, Place, Row, Section, counts, drift, no_changes_sentence, outputs,
-    sections, step_line, title,
+    self, Detail, Kind, Mark, Object, Place, Row, Section, counts, drift, no_changes_sentence,
+    outputs, sections, step_line, title,
 };
 use crate::wording::invocation::Invocation;
+use crate::wording::text::count;
 use escape::escape;
 
 const STYLE: &str = include_str!("style.css");
@@ -30,7 +33,9 @@ pub fn render(
     out: &mut dyn Write,
 ) -> io::Result<()> {
     let sections = sections(plan, Detail::Full);
-    write_head(plan, origin, notices, out)?;
+    let summary = review::Summary::of(plan, []);
+    write_head(plan, &summary, origin, notices, out)?;
+    rollout::write(plan, &summary, out)?;
     write_contents(plan, &sections, out)?;
     write_part("Changed outside of Quorate", &drift(plan, Detail::Full), out)?;
     write_part("Before any change", &step_rows(&plan.safeguards.before), out)?;
@@ -46,6 +51,7 @@ fn step_rows(steps: &[Step]) -> Vec<Row> {
 
 fn write_head(
     plan: &Plan,
+    summary: &review::Summary,
     origin: &Origin,
     notices: &[Notice],
     out: &mut dyn Write,
@@ -53,7 +59,7 @@ fn write_head(
     let Summary { import, add, change, destroy } = plan.summary();
     let import = match import {
         0 => String::new(),
-        count => format!("<span class=\"import\">{count} to import</span>, "),
+        import => format!("<span class=\"import\">{import} to import</span>, "),
     };
     write!(
         out,
@@ -69,7 +75,10 @@ fn write_head(
         counts = counts(plan.summary()),
     )?;
     writeln!(out, "<p class=\"origin\">{}</p>", escape(&origin.to_string()))?;
-    write_summary(plan, out)?;
+    if let Some(line) = summary.last_line() {
+        writeln!(out, "<p class=\"final\">{line}</p>")?;
+    }
+    write_summary(summary, out)?;
     for notice in notices {
         let lines: Vec<String> = notice.sentence().lines().map(escape).collect();
         writeln!(out, "<p class=\"warning\">Warning: {}</p>", lines.join("<br>"))?;
@@ -77,10 +86,15 @@ fn write_head(
     write!(out, "</header>\n<main>\n")
 }
 
-fn write_summary(plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
+fn write_summary(summary: &review::Summary, out: &mut dyn Write) -> io::Result<()> {
     write!(out, "<dl class=\"summary\">")?;
-    for (label, lines) in crate::review::Summary::of(plan, []).fields(&Invocation::default()) {
+    for (label, lines) in summary.fields(&Invocation::default()) {
         write!(out, "<dt>{label}</dt>")?;
+        if label == "Order" && !summary.order().steps.is_empty() {
+            let steps = count(summary.order().steps.len(), "step");
+            writeln!(out, "<dd><a href=\"#rollout\">{steps}, drawn below</a></dd>")?;
+            continue;
+        }
         lines.iter().try_for_each(|line| writeln!(out, "<dd>{}</dd>", escape(line)))?;
     }
     writeln!(out, "</dl>")

@@ -32,7 +32,8 @@ fn a_page_shows_order_quorum_and_every_object() {
     let text = page(&sample());
     for part in [
         "0 to add</span>, <span class=\"change\">2 to change",
-        "<dd>2. infra1, the leader, restarts   2 voters, tolerates no failures</dd>",
+        "2. infra1, the leader, restarts</th><td><div class=\"risk\">⚠ 1 of 2 members up",
+        "title=\"serves\">·</td><td class=\"machine down\" title=\"its etcd member is down\">E<",
         "<span class=\"destroy\">          - b</span>",
         "→ infra1: wait until up (at most 120 s)",
     ] {

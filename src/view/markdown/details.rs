@@ -11,9 +11,9 @@ use crate::wording::text::count;
 /// The fields that all offline plans share in one section.
 const OFFLINE_FIELDS: [&str; 3] = ["Offline", "Assumed", "Not checked"];
 
-/// The fields that are complete in the top table, or have a table of their own. `Access` is
-/// repeated, because a long value cannot be copied from the top table.
-const TABULATED_FIELDS: [&str; 3] = ["Downtime", "Data loss", "Order"];
+/// The fields that are complete in the top table. `Access` is repeated, because a long value cannot
+/// be copied from there.
+const TABULATED_FIELDS: [&str; 2] = ["Downtime", "Data loss"];
 
 /// Renders what the offline plans assume, once for all of them.
 pub fn assumptions(clusters: &[Cluster<'_>]) -> String {
@@ -22,7 +22,8 @@ pub fn assumptions(clusters: &[Cluster<'_>]) -> String {
     }
     let rows = OFFLINE_FIELDS.map(|label| {
         let lines = merged_lines(clusters, |cluster| {
-            let matching = fields(cluster).into_iter().filter(|(name, _)| *name == label);
+            let matching =
+                cluster.summary.assumptions().into_iter().filter(|(name, _)| *name == label);
             matching.flat_map(|(_, lines)| lines).collect()
         });
         vec![format!("**{label}**"), lines.join("<br>")]
@@ -80,11 +81,10 @@ pub fn of(cluster: &Cluster<'_>, space: &mut Space) -> String {
     }
     let summary = table(&["Summary", ""], &summary_rows(cluster));
     body += &space.take(&format!("the summary of {name}"), summary);
-    for order in &cluster.overview.orders {
-        let escaped = |row: &Vec<String>| row.iter().map(|text| escape(text)).collect();
-        let rows: Vec<Vec<String>> = order.rows.iter().map(escaped).collect();
-        body += &space.take(&format!("the order of {name}"), table(order.columns, &rows));
-    }
+    let order = cluster.summary.order().table().into_iter();
+    let rows: Vec<Vec<String>> =
+        order.map(|row| row.iter().map(|it| escape(it)).collect()).collect();
+    body += &space.take(&format!("the order of {name}"), table(&["Order", "Meanwhile"], &rows));
     body += &diff::render(cluster.source.plan, space);
     collapsed(&title, &body)
 }
@@ -93,6 +93,9 @@ fn summary_rows(cluster: &Cluster<'_>) -> Vec<Vec<String>> {
     let mut fields = fields(cluster);
     fields.retain(|(label, _)| !OFFLINE_FIELDS.contains(label));
     fields.retain(|(label, _)| !TABULATED_FIELDS.contains(label));
+    if !cluster.summary.order().steps.is_empty() {
+        fields.retain(|(label, _)| *label != "Order");
+    }
     fields.iter().map(|(label, lines)| vec![format!("**{label}**"), cell(lines)]).collect()
 }
 

@@ -1,5 +1,7 @@
 //! The heading and the table that a reviewer reads first.
 
+use quorate_engine::advice::Help;
+
 use super::syntax::{cell, escape_wrappable, table};
 use super::{Cluster, merged_lines};
 use crate::review::{Access, Effect, grouped, no_changes_sentence, plan_counts};
@@ -18,6 +20,10 @@ pub fn render(clusters: &[Cluster<'_>]) -> String {
     if loses_data {
         columns.push("Data loss");
     }
+    let has_final_change = clusters.iter().any(is_final);
+    if has_final_change {
+        columns.push("Rollback");
+    }
     let keyed = clusters.iter().map(|cluster| {
         let access = access_lines(cluster.summary.access());
         // Otherwise a cluster that stays available would share the downtime cell of others.
@@ -35,8 +41,11 @@ pub fn render(clusters: &[Cluster<'_>]) -> String {
             cell_or("No change", &access),
         ];
         if loses_data {
-            let losses = merged_lines(group, |cluster| cluster.overview.data_loss.clone());
+            let losses = merged_lines(group.clone(), |cluster| cluster.overview.data_loss.clone());
             row.push(cell_or("None", &losses));
+        }
+        if has_final_change {
+            row.push(merged_lines(group, rollback_lines).join("<br>"));
         }
         rows.push(row);
     }
@@ -66,7 +75,18 @@ fn heading(clusters: &[Cluster<'_>]) -> String {
     if clusters.iter().any(|cluster| !cluster.overview.data_loss.is_empty()) {
         parts.push("data loss".to_owned());
     }
+    if clusters.iter().any(is_final) {
+        parts.push("cannot be undone".to_owned());
+    }
     if parts.is_empty() { "no changes".to_owned() } else { parts.join(" · ") }
+}
+
+fn is_final(cluster: &Cluster<'_>) -> bool {
+    cluster.summary.last_line().is_some()
+}
+
+fn rollback_lines(cluster: &Cluster<'_>) -> Vec<String> {
+    cluster.summary.rollback().description.iter().map(Help::plain).collect()
 }
 
 /// Returns the changes of a cluster, or else a line that says why the summary has none.

@@ -22,7 +22,7 @@ use quorate_engine::world::activity::Activity;
 use super::event::{participle, sentence};
 use super::meter::Meter;
 use super::page::{Page, Tone, ViewOptions};
-use crate::review::{Detail, grouped, host_of, is_folded, is_member};
+use crate::review::{Detail, grouped, host_of, is_folded, is_kubeadm, is_member};
 use crate::wording::text::{clean, seconds, some_of};
 use screen::{Live, Screen};
 
@@ -57,7 +57,7 @@ struct Inner {
 struct Planned {
     /// The name of its live row.
     host: String,
-    /// True for a part of a built-in module other than a member.
+    /// True for a part of a built-in module other than a member or a node.
     is_internal: bool,
     is_done: bool,
 }
@@ -105,8 +105,9 @@ impl Progress {
         let changed = plan.objects.iter().filter(|object| !object.is_unchanged());
         let planned = changed.map(|object| {
             let host = host_of(object).unwrap_or_default().to_owned();
-            let is_internal = is_folded(plan, object)
-                && (!is_member(&object.addr) || object.change.steps().is_empty());
+            let runs_service = is_member(&object.addr) || is_kubeadm(object);
+            let is_internal =
+                is_folded(plan, object) && (!runs_service || object.change.steps().is_empty());
             let is_done = object.change.action() == Action::NoOp;
             (object.addr.clone(), Planned { host, is_internal, is_done })
         });

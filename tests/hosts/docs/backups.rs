@@ -73,7 +73,7 @@ fn cluster_is_rebuilt_from_a_bucket() {
     reader.move_to_new_machine();
     reader.run("rm ~/backup/quorate.state.json; ! test -e quorate.state.json");
     let output = reader.follow("disaster-recovery.md#rebuild-the-cluster-without-a-state");
-    assert_contains(&output, "The cluster gets a new CA");
+    assert_contains(&output, "etcd gets a new CA");
     reader.assert_converged(&THREE);
 }
 

@@ -68,7 +68,8 @@ fn action(info: &str, place: &str) -> Option<Action> {
     let words: Vec<&str> = info.split_whitespace().collect();
     for word in words.iter().skip(1) {
         let name = word.split_inclusive('=').next().unwrap();
-        let known = ["file=", "host=", "module=", "status=", "output=", "no_run", "ignore"];
+        let known =
+            ["file=", "host=", "module=", "status=", "output=", "golden=", "no_run", "ignore"];
         assert!(known.contains(&name), "{place}: unknown attribute {word}");
     }
     let value = |name| words.iter().find_map(|word| word.strip_prefix(name)).map(str::to_owned);

@@ -84,8 +84,8 @@ impl Session {
     fn review_pull_request(&mut self) {
         let plans = self.reader.run("quorate init && quorate plan -offline");
         let fields = summary(&plans).split("\n\n").next().unwrap();
-        let cluster = fields.find("Cluster  ").unwrap();
-        self.shows("../README.md", "review", &fields[cluster..]);
+        let cluster = fields.find("\netcd  ").unwrap();
+        self.shows("../README.md", "review", &fields[cluster + 1..]);
     }
 
     fn rotate_the_ca(&mut self) {
@@ -181,7 +181,8 @@ impl Session {
         let (rows, summary) =
             (output.rsplit_once(QUESTION).unwrap().0.lines().count(), summary(output));
         println!("ROWS: {rows} of {budget}, {} in the summary: {what}", summary.lines().count());
-        let is_complete = [what, "\nDowntime", "\nData loss"].iter().all(|of| summary.contains(of));
+        let outlook = if what.starts_with("Create") { "\nBackups" } else { "\nDowntime" };
+        let is_complete = [what, outlook, "\nData loss"].iter().all(|of| summary.contains(of));
         if rows > budget || summary.lines().count() > 25 || !is_complete {
             self.problems.push(format!("{what}: {rows} rows of {budget}, ending in:\n{summary}"));
         }

@@ -12,8 +12,9 @@ const MAX_LISTED: usize = 20;
 fn recover_state_help() -> Help {
     help!(
         "These files are not in the current state. They may belong to a different state, or the \
-         state may have been lost. To recover it:\n  - run Quorate in the same directory and with \
-         the same backend as before; or\n  - push a backup: {}. The previous state is kept next to \
+         state may have been lost. A Git clone has no local state, because .gitignore keeps it out \
+         of the repository. To recover it:\n  - run Quorate in the directory of the last apply, \
+         and share the state from there with a `backend` (docs/ci-cd.md); or\n  - push a backup: {}. The previous state is kept next to \
          the current one (quorate.state.json.backup, or quorate.backup with a remote backend).\nIf \
          there is no backup, import what exists: for an etcd cluster, run {} in an empty \
          directory.\nIf you renamed a module, run: {}",

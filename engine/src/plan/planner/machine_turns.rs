@@ -1,13 +1,9 @@
 //! Lets the provider protect the changes that disrupt a machine. See [`crate::provider::machines`].
 
-use rustc_hash::FxHashMap;
-
 use super::Planner;
 use crate::diag::Diagnostics;
-use crate::plan::{Change, Job, ReplaceOrder, Schedule};
-use crate::provider::machines::{
-    Disruption, MachineRollout, ObjectChange, PlannedChanges, Protection,
-};
+use crate::plan::{Change, Job, ReplaceOrder};
+use crate::provider::machines::{MachineRollout, ObjectChange, PlannedChanges, Protection};
 
 impl Planner<'_> {
     /// Adds the protections and the warnings to the plan, reports the errors, and returns the rest
@@ -84,17 +80,4 @@ impl Planner<'_> {
             (_, Change::NoOp { .. } | Change::Read { .. } | Change::Forget { .. }) => {}
         }
     }
-}
-
-/// Sorts disruptions into the order in which their jobs run.
-pub(super) fn in_order(
-    mut disruptions: Vec<(Job, Disruption)>,
-    schedule: Option<Schedule>,
-) -> Vec<Disruption> {
-    if let Some(Schedule { graph }) = schedule {
-        let jobs = graph.order().unwrap_or_default().into_iter().map(|node| *graph.get(node));
-        let positions: FxHashMap<Job, usize> = jobs.zip(0..).collect();
-        disruptions.sort_by_key(|(job, _)| positions.get(job).copied());
-    }
-    disruptions.into_iter().map(|(_, disruption)| disruption).collect()
 }

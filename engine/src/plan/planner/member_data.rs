@@ -99,7 +99,7 @@ fn foreign_cluster_serves(cluster: &ObservedCluster, members: &Refused<'_>) -> D
     let recorded = cluster.record().and_then(|record| record.current());
     let recorded = recorded.map_or("another one".to_owned(), ToString::to_string);
     let detail = format!(
-        "Cluster {} responds, but the state records {recorded}. The state is outdated, or someone \
+        "etcd cluster {} responds, but the state records {recorded}. The state is outdated, or someone \
          has restored or bootstrapped a member by hand. Nothing was changed. This plan would \
          start, add or remove:{}",
         serving_id(cluster),
@@ -112,7 +112,7 @@ fn foreign_cluster_serves(cluster: &ObservedCluster, members: &Refused<'_>) -> D
         Quorate::SnapshotSave.with("FILE"),
         Quorate::Restore.with("FILE")
     );
-    Diagnostic::error("Cluster is not the one in the state", detail)
+    Diagnostic::error("etcd cluster is not the one in the state", detail)
         .help(help)
         .next(NextStep::RestoreState)
 }
@@ -143,7 +143,7 @@ fn may_have_other_writes(
 ) -> Diagnostic {
     let serving = serving_id(cluster);
     let detail = format!(
-        "Cluster {serving} responds, but these stopped members may have writes that it lacks. \
+        "etcd cluster {serving} responds, but these stopped members may have writes that it lacks. \
          Nothing was changed.{}",
         describe(cluster, members)
     );

@@ -426,11 +426,13 @@ impl<'a> Planner<'a> {
             node_names: machines.node_names,
             survey_request: machines.survey_request,
         };
-        if !machines.disruptions.is_empty() {
+        // The stages of a single rollout are in order already.
+        let mut schedule = None;
+        if !machines.disruptions.is_empty() || planning.plan.rollouts.len() > 1 {
             // A plan that cannot be scheduled is never applied, and the caller reports why.
-            let schedule = super::schedule(&planning, config_graph, &inputs.config, recorded).ok();
-            planning.plan.disruptions = machine_turns::in_order(machines.disruptions, schedule);
+            schedule = super::schedule(&planning, config_graph, &inputs.config, recorded).ok();
         }
+        super::timeline::record(&mut planning.plan, machines.disruptions, schedule.as_ref());
         let scope = Scope {
             inputs,
             config_graph,

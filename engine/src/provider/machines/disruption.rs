@@ -1,5 +1,6 @@
 //! What a machine's turn means for the operator, as data for the summary.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,10 @@ pub struct Disruption {
     pub action: MachineAction,
     /// What happens to its pods first.
     pub drain: Drain,
+    /// What the change does to the node's API server.
+    pub api_server: ApiServerEffect,
+    /// The control plane nodes of its cluster before the plan, each with whether it may serve.
+    pub api_servers: BTreeMap<String, bool>,
     /// True if it stops an API server that no other one stands in for.
     pub is_api_down: bool,
     /// What is permanently deleted with its pods, one line for each kind.
@@ -44,10 +49,21 @@ pub enum MachineAction {
     SwitchRelease(ReleaseSwitch),
     /// The machine reboots.
     Reboot,
-    /// The machine becomes a node, in a plan that removes another.
+    /// The machine becomes a node of a cluster that exists.
     Join,
     /// The node leaves its cluster.
     Remove,
+}
+
+/// What the change of a node does to its API server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ApiServerEffect {
+    /// It keeps running, or the node has none.
+    None,
+    /// It stops, for good if the node leaves.
+    Stop,
+    /// The node gets its first one.
+    Start,
 }
 
 /// Whether a node is drained.
@@ -99,6 +115,8 @@ impl Disruption {
             name: name.into(),
             action,
             drain: Drain::NotNeeded,
+            api_server: ApiServerEffect::None,
+            api_servers: BTreeMap::new(),
             is_api_down: false,
             lost: Vec::new(),
         }
@@ -109,18 +127,21 @@ impl Disruption {
         let name = &self.name;
         let action = match &self.action {
             MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
-            MachineAction::Upgrade { programs, from, to } => {
-                format!("upgrades {} from {from} to {to}", programs.join(", "))
+            MachineAction::Upgrade { programs, to, .. } => match &programs[..] {
+                [program] => format!("upgrades its {program} to {to}"),
+                _ => format!("upgrades its control plane to {to}"),
+            },
+            MachineAction::SwitchRelease(ReleaseSwitch {
+                to, emulated: Some(emulated), ..
+            }) => {
+                format!("upgrades its control plane to {to}, emulating {emulated}")
             }
-            MachineAction::SwitchRelease(ReleaseSwitch { from, to, emulated: Some(emulated) }) => {
-                format!("upgrades its components from {from} to {to}, emulating {emulated}")
-            }
-            MachineAction::SwitchRelease(ReleaseSwitch { from, to, emulated: None }) => {
-                format!("rolls back its components from {from} to {to}")
+            MachineAction::SwitchRelease(ReleaseSwitch { to, emulated: None, .. }) => {
+                format!("rolls back its control plane to {to}")
             }
             MachineAction::Reboot => "reboots".to_owned(),
-            MachineAction::Join => "joins".to_owned(),
-            MachineAction::Remove => "leaves".to_owned(),
+            MachineAction::Join => "joins Kubernetes".to_owned(),
+            MachineAction::Remove => "leaves Kubernetes".to_owned(),
         };
         match &self.drain {
             Drain::NotNeeded => format!("{name} {action}"),

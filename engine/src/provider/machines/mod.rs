@@ -19,7 +19,7 @@ use crate::diag::Diagnostic;
 use crate::value::{Text, Value};
 use crate::world::{Host, Look, Reply, Step};
 
-pub use disruption::{Disruption, Drain, MachineAction, NoDrain};
+pub use disruption::{ApiServerEffect, Disruption, Drain, MachineAction, NoDrain};
 
 /// The rolling procedure for machines.
 #[async_trait::async_trait]

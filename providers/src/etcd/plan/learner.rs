@@ -53,7 +53,7 @@ pub(super) fn beside<'m>(
         "Promote {other} or remove it from the configuration, which this plan can do too. With \
          etcd 3.6 or later, you can instead apply `max-learners = \"2\"` in `extra_args` first."
     );
-    Err(Diagnostic::error("Cluster already has a learner", detail).help(help).into())
+    Err(Diagnostic::error("etcd cluster already has a learner", detail).help(help).into())
 }
 
 fn allows_second_learner(member: &ObservedMember) -> bool {

@@ -582,7 +582,7 @@ fn learner_conflict(name: &str, learner: &Member) -> Refusal {
          configuration. Nothing was changed."
     );
     let advice = Advice::UnknownLearner(id.to_string());
-    Diagnostic::error("Cluster already has a learner", detail).help(advice.help()).into()
+    Diagnostic::error("etcd cluster already has a learner", detail).help(advice.help()).into()
 }
 
 /// Returns the client URLs of all current and planned members.
@@ -622,7 +622,7 @@ pub(crate) fn cannot_join(name: &str, running: &Cluster) -> Refusal {
             running.quorum()
         );
         let help = regain_quorum(running).help();
-        let refused = Diagnostic::error("The cluster has no quorum", detail).help(help);
+        let refused = Diagnostic::error("etcd has no quorum", detail).help(help);
         return refused.next(NextStep::Restore).into();
     }
     let mut others = running.members.iter().filter(|member| *member.name != *name);
@@ -653,7 +653,7 @@ pub(crate) fn cannot_update_peer_url(
     let new = member.peer_url();
     let old = old_peer_url.unwrap_or("another address");
     let detail = format!(
-        "{name} would move from {old} to {new}, but the cluster has no quorum, so its peer URL \
+        "{name} would move from {old} to {new}, but etcd has no quorum, so its peer URL \
          cannot be updated and the other members would not find it. Nothing was changed, and the \
          data is intact."
     );

@@ -324,7 +324,15 @@ fn dropped_api_server(model: &Model<'_>, server: &Affected<'_>, host: &Host) -> 
     let has_member = model.members().any(|member| is_on(member.object.after, host));
     let mut remaining_objects = model.on(host).iter().filter_map(|object| object.after);
     let has_certificate = remaining_objects.any(|object| current.uses(object));
-    (has_member || has_certificate).then(|| refusals::abandoned_api_server(&server.name))
+    if !has_member && !has_certificate {
+        return None;
+    }
+    let nodes = server.object.after.and_then(|after| after.attr("control_planes")?.entries());
+    let renamed = nodes.into_iter().flatten().find(|(_, node)| is_on(Some(node), host));
+    Some(match renamed {
+        Some((name, _)) => refusals::renamed_api_server(&server.name, name),
+        None => refusals::abandoned_api_server(&server.name),
+    })
 }
 
 /// An API server that reaches a member must still reach one, unless it is stopped too.

@@ -173,11 +173,22 @@ pub(super) fn abandoned_api_server(name: &str) -> Diagnostic {
         "The API server on {name} would lose its etcd certificates or would no longer be updated \
          when members change."
     );
-    let help = "Keep the host in `control_planes` until you have moved its kube-apiserver.yaml out \
-                of /etc/kubernetes/manifests. To remove a member, delete it from `members` and \
-                apply instead of using `destroy -target`. To rename a node, remove it, apply, and \
-                add it again.";
+    let help = "Keep the host among the control plane nodes until you have moved its \
+                kube-apiserver.yaml out of /etc/kubernetes/manifests. To remove a member, delete \
+                it from `members` and apply instead of using `destroy -target`.";
     refusal("Plan would abandon an API server", detail, help)
+}
+
+pub(super) fn renamed_api_server(old: &str, new: &str) -> Diagnostic {
+    let detail = format!(
+        "The machine of the control plane node {old} is now called {new}, but Kubernetes cannot \
+         rename a node."
+    );
+    let help = format!(
+        "Keep the name {old}. Or remove the machine from the configuration and apply, and then add \
+         it as {new} and apply again."
+    );
+    refusal("Cannot rename a control plane node", detail, help)
 }
 
 pub(super) fn new_api_server(name: &str) -> Diagnostic {

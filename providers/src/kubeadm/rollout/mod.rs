@@ -95,7 +95,7 @@ impl Machines for RollingMachines {
             }
         }
         planner.replace_remaining_packages();
-        planner.describe_successors();
+        planner.describe_joins();
         planner.record_node_names();
         planner.order_manifests();
         planner.finish()

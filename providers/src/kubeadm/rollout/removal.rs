@@ -397,9 +397,12 @@ impl<'a> RolloutPlanner<'a> {
             .push((TurnKind::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
     }
 
-    /// Shows when new nodes join a cluster that others leave, since its capacity depends on that.
-    pub(super) fn describe_successors(&mut self) {
-        for rollout in self.clusters.iter().filter(|rollout| !rollout.leaving.is_empty()) {
+    /// Shows when nodes join a cluster that exists. A restore describes its own order.
+    pub(super) fn describe_joins(&mut self) {
+        if self.plan.is_part_of_restore {
+            return;
+        }
+        for rollout in self.clusters.iter().filter(|rollout| !rollout.cluster.nodes.is_empty()) {
             for (job, host) in setups(self.plan) {
                 let Some(node) = rollout.joining.iter().find(|node| node.host == *host) else {
                     continue;

@@ -8,7 +8,9 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
-use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
+use quorate_engine::provider::machines::{
+    ApiServerEffect, Disruption, Drain, MachineAction, NoDrain,
+};
 use quorate_engine::world::{Host, Reply, Step};
 
 use super::survey::{ApiServerCondition, NodeSurvey, Nodes};
@@ -77,8 +79,15 @@ impl KubernetesRollout {
         };
         let mut disruption = Disruption::new(node.name.clone(), action);
         disruption.cluster = Some(self.cluster.name.clone());
+        disruption.api_servers = (self.cluster.control_planes())
+            .map(|other| (other.name.clone(), self.survey.may_serve(other)))
+            .collect();
+        if disruption.action == MachineAction::Join && node.is_control_plane {
+            disruption.api_server = ApiServerEffect::Start;
+        }
         let mut gate = None;
         if stops_api_server {
+            disruption.api_server = ApiServerEffect::Stop;
             gate = self.until_another_api_server_is_ready(node);
             disruption.is_api_down = gate.is_none() && self.survey.may_serve(node);
         }

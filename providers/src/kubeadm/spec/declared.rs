@@ -32,7 +32,6 @@ use crate::kube_formats::kubelet_fields;
 use crate::kube_formats::pod::is_false;
 use crate::kube_formats::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube_formats::version::KubernetesVersion;
-use crate::kube_formats::yaml::without_nulls;
 use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
@@ -438,9 +437,8 @@ fn files_of(object: &Value) -> &Value {
 }
 
 fn parse(attr: &'static str, yaml: Option<String>) -> Result<Map<String, Json>, Refusal> {
-    let map: Map<String, Json> = serde_saphyr::from_str(yaml.as_deref().unwrap_or("{}"))
-        .map_err(|error| attrs::invalid(attr, format!("This is not a YAML map: {error}.")))?;
-    Ok(without_nulls(map.into()).as_object().cloned().unwrap_or_default())
+    fields::parse_declared(yaml.as_deref().unwrap_or("{}"))
+        .map_err(|error| attrs::invalid(attr, format!("This is not a YAML map: {error}.")))
 }
 
 /// Returns why Quorate writes no file of the user's at a path.

@@ -20,7 +20,10 @@ async fn removal_names_the_budget_and_the_losses_and_leaves_no_pod() {
     let blocker = "the disruption budget default/web allows no eviction of default/web-0";
     let pending = cluster.bench.make_plan(&hcl, &PlanOptions::default()).await.unwrap();
     let planned = cluster.bench.load_plan(&cluster.bench.save_plan(pending)).unwrap().planned;
-    assert_eq!(descriptions(&planned.disruptions), ["worker0 is drained (2 pods) and leaves"]);
+    assert_eq!(
+        descriptions(&planned.disruptions),
+        ["worker0 is drained (2 pods) and leaves Kubernetes"]
+    );
     let lost = [
         "worker0: the emptyDir data of default/scratch",
         "worker0: bare pods, which no controller recreates: default/scratch",
@@ -48,8 +51,8 @@ async fn lost_node_and_last_worker_are_not_drained() {
     let mut order = descriptions(&planned.disruptions);
     order.sort();
     let expected = [
-        "worker0 leaves without a drain: the node is lost",
-        "worker1 leaves without a drain: no other node is schedulable",
+        "worker0 leaves Kubernetes without a drain: the node is lost",
+        "worker1 leaves Kubernetes without a drain: no other node is schedulable",
     ];
     assert_eq!(order, expected);
     assert!(planned.steps.iter().any(|step| step.contains("delete node/worker0")));
@@ -63,8 +66,8 @@ async fn only_worker_is_drained_if_all_its_pods_tolerate_the_control_plane() {
     let names = pods.iter().map(|pod| pod["metadata"]["name"].as_str().unwrap());
     let replicas: Vec<&str> = names.filter(|name| name.starts_with("web")).collect();
     let expected = [
-        "worker0 leaves without a drain: no other node is schedulable",
-        "worker0 is drained (2 pods) and leaves",
+        "worker0 leaves Kubernetes without a drain: no other node is schedulable",
+        "worker0 is drained (2 pods) and leaves Kubernetes",
     ];
     assert_eq!(replicas.len(), expected.len());
     for (replica, expected) in replicas.into_iter().zip(expected) {
@@ -79,7 +82,7 @@ async fn only_worker_is_drained_after_its_successor_has_joined() {
     let cluster = Cluster::create(&without(&["worker1"])).await;
     cluster.simulation.workload(|workload| workload.add_pod("web", "worker0", Some("ReplicaSet")));
     let planned = cluster.bench.apply(&without(&["worker0"])).await;
-    let order = ["worker1 joins", "worker0 is drained (1 pod) and leaves"];
+    let order = ["worker1 joins Kubernetes", "worker0 is drained (1 pod) and leaves Kubernetes"];
     assert_eq!(descriptions(&planned.disruptions), order);
     assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("worker1")).len(), 1);
 }
@@ -114,7 +117,7 @@ async fn worker_leaves_a_cluster_without_an_api_server() {
         cluster.host(name).world().files.remove(API_SERVER);
     }
     let planned = cluster.bench.plan(&without(&["worker0"])).await;
-    let expected = "worker0 leaves without a drain: no API server is ready";
+    let expected = "worker0 leaves Kubernetes without a drain: no API server is ready";
     assert_eq!(descriptions(&planned.disruptions).last().unwrap(), expected);
     assert!(text(&planned.diagnostics).contains("kubectl delete node worker0"));
 }

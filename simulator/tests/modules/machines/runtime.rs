@@ -150,7 +150,7 @@ async fn kubelet_package_gets_a_new_minor_version_after_the_api_servers_and_a_dr
     let ahead = cluster.apply(&with_package("kubelet", "1.35.*")).await;
     assert_fails(ahead, &["would get kubelet 1.35, but the API server on cp0 has 1.34.1"]);
     let planned = cluster.bench.apply(&with_package("kubelet", "1.34.1-1.1")).await;
-    let first = "cp0 is drained (0 pods) and upgrades kubelet from 1.33.4 to 1.34.1";
+    let first = "cp0 is drained (0 pods) and upgrades its kubelet to 1.34.1";
     assert_eq!(descriptions(&planned.disruptions)[0], first);
     cluster.assert_undisturbed();
 }

@@ -155,7 +155,10 @@ async fn lost_machine_is_removed_and_cleaned_up_when_it_returns() {
     // Its kubelet starts, and registers again.
     cluster.host("cp0").world().reboots += 1;
     let planned = cluster.bench.plan(&config(&THREE[1..])).await;
-    assert_eq!(descriptions(&planned.disruptions), ["cp0 is drained (1 pod) and leaves"]);
+    assert_eq!(
+        descriptions(&planned.disruptions),
+        ["cp0 is drained (1 pod) and leaves Kubernetes"]
+    );
     assert!(planned.steps.iter().any(|step| step.contains("delete node/cp0")));
     cluster.converge(&THREE[1..]).await;
     assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
@@ -196,7 +199,10 @@ async fn successor_joins_before_the_drain_and_gets_the_pods() {
         cluster.simulation.workload(|workload| workload.cordon(name));
     }
     let order = descriptions(&cluster.bench.apply(&config(&REPLACED)).await.disruptions);
-    assert_eq!(order[order.len() - 2..], ["cp3 joins", "cp0 is drained (1 pod) and leaves"]);
+    assert_eq!(
+        order[order.len() - 2..],
+        ["cp3 joins Kubernetes", "cp0 is drained (1 pod) and leaves Kubernetes"]
+    );
     assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("cp3")).len(), 1);
     assert_eq!(cluster.simulation.node_names(), REPLACED);
 }

@@ -80,8 +80,7 @@ impl Cluster {
 async fn first_step_is_rolled_back_repeated_and_completed() {
     let cluster = Cluster::before_upgrade().await;
     let planned = cluster.bench.apply(&soak()).await;
-    let turn =
-        |node| format!("{node} upgrades its components from {OLD} to {NEW}, emulating {OLD}");
+    let turn = |node| format!("{node} upgrades its control plane to {NEW}, emulating {OLD}");
     assert_eq!(descriptions(&planned.disruptions), CONTROL_PLANE.map(turn));
     assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
     let checks = planned.steps.iter().take_while(|step| !step.contains("that emulates"));
@@ -90,7 +89,7 @@ async fn first_step_is_rolled_back_repeated_and_completed() {
     assert_contains(&checks, "upgrade apply phase preflight");
     cluster.assert_soaks(&soak(), &CONTROL_PLANE).await;
 
-    let turn = |node| format!("{node} rolls back its components from {NEW} to {OLD}");
+    let turn = |node| format!("{node} rolls back its control plane to {OLD}");
     assert_eq!(
         descriptions(&cluster.bench.plan(&at(OLD)).await.disruptions),
         CONTROL_PLANE.map(turn)

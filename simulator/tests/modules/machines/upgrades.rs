@@ -121,16 +121,16 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
     let cluster = Cluster::before_upgrade().await;
     let manifest = read(&cluster.host("cp1"), API_SERVER);
     let planned = cluster.bench.apply(&at(NEW)).await;
-    let components = "upgrades kube-apiserver, kube-controller-manager, kube-scheduler";
+    let components = "upgrades its control plane";
     let order = [
         format!("cp0 {components}"),
         format!("cp1 {components}"),
-        "cp0 is drained (0 pods) and upgrades kubelet".to_owned(),
-        "cp1 is drained (0 pods) and upgrades kubelet".to_owned(),
-        "worker0 is drained (1 pod) and upgrades kubelet".to_owned(),
-        "worker1 is drained (0 pods) and upgrades kubelet".to_owned(),
+        "cp0 is drained (0 pods) and upgrades its kubelet".to_owned(),
+        "cp1 is drained (0 pods) and upgrades its kubelet".to_owned(),
+        "worker0 is drained (1 pod) and upgrades its kubelet".to_owned(),
+        "worker1 is drained (0 pods) and upgrades its kubelet".to_owned(),
     ];
-    let order = order.map(|turn| format!("{turn} from {OLD} to {NEW}"));
+    let order = order.map(|turn| format!("{turn} to {NEW}"));
     assert_eq!(descriptions(&planned.disruptions), order);
     assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
     assert_contains(&text(&planned.diagnostics), "renews kubeadm's certificates");

@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{
     Change, DeleteReason, Drift, OutputChange, Plan, PlannedObject, ReplaceOrder, ReplaceReason,
+    TimelineChange, TimelineEntry,
 };
 use quorate_engine::provider::Planned;
 use quorate_engine::quorum::{
@@ -118,6 +119,10 @@ pub fn restarting(mut plan: Plan, names: &[&str]) -> Plan {
         planned(&mut plan.objects[by.object]).member_changes = vec![next.clone()];
     }
     plan.rollouts.push(Rollout::of(before, moves).unwrap());
+    for stage in 0..names.len() {
+        let change = TimelineChange::Member { rollout: 0, stage };
+        plan.timeline.push(TimelineEntry { change, may_overlap: false });
+    }
     plan
 }
 

@@ -59,8 +59,10 @@ pub fn addresses(members: &[(&str, &str)]) -> Vec<Finding> {
 pub fn member_count(members: usize) -> Vec<Finding> {
     let mut findings = Vec::new();
     if members == 0 {
-        findings
-            .push(Finding::error("Cluster has no members", "At least one is required.".to_owned()));
+        findings.push(Finding::error(
+            "etcd cluster has no members",
+            "At least one is required.".to_owned(),
+        ));
     } else if members.is_multiple_of(2) {
         let fewer = members - 1;
         let tolerance = fewer / 2;

@@ -249,7 +249,7 @@ async fn no_member_joins_a_cluster_that_the_state_does_not_record() {
             let created = recorded_id(run);
             run.bootstrap_by_hand(1);
             [0, 2].into_iter().for_each(|host| run.begin_outage(host, Outage::Stopped));
-            let message = "Cluster is not the one in the state";
+            let message = "etcd cluster is not the one in the state";
             assert_refused(run, PlanOptions::default(), message).await?;
             let replace = ["m0", "m2"].map(|name| run.desired.addr_of(name).parse().unwrap());
             let options = PlanOptions { replace: replace.into(), ..PlanOptions::default() };

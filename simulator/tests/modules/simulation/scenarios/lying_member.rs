@@ -62,7 +62,7 @@ async fn health_is_checked_after_the_last_removal() {
             let result = result?;
             let errors = text(&result.diagnostics);
             assert_eq!(result.status, ApplyStatus::Partial, "{errors}");
-            assert!(errors.contains("Cluster health check failed"), "{errors}");
+            assert!(errors.contains("etcd cluster health check failed"), "{errors}");
             Ok(())
         })
     })

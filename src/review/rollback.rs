@@ -1,0 +1,322 @@
+//! The summary's field `Rollback`: how to undo a plan once it is applied.
+//!
+//! "Revert the commit" is a promise that a reviewer acts on. So it is given only for the kinds of
+//! change that `tests/plans/reverts.rs` applies and reverts, and any other is "unknown".
+
+use std::collections::BTreeSet;
+
+use quorate_engine::advice::{Help, Quorate, help};
+use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
+use quorate_engine::provider::machines::MachineAction;
+use quorate_engine::scope::Goal;
+use quorate_engine::value::Value;
+use quorate_engine::world::Host;
+use quorate_providers::builtin_block::is_in_snapshot_job;
+use quorate_providers::etcd::EtcdRelease;
+use quorate_providers::kube_formats::version::minor_of;
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::resource::manifest;
+use serde::Serialize;
+
+use super::access::{Access, AccessKind, is_routine};
+use super::changes::{ChangeKind, converts, releases};
+use super::schemas::is_member;
+use super::sections::host_of;
+use super::settings::{Comparison, Setting, is_member_or_node, previous, text};
+use super::timeline::Timeline;
+use super::{ca_rotation, creation};
+use crate::wording::text::some_of;
+
+/// The field `Rollback` of a run that changes no configuration.
+pub const NOTHING_TO_REVERT: &str = "Nothing to revert: no setting changes";
+
+/// The first release that can migrate its data to the format of the previous minor version.
+const FIRST_WITH_DOWNGRADE: EtcdRelease = EtcdRelease::v3(6, 0);
+/// The first release that may be upgraded to that one.
+const FIRST_WITH_UPGRADE: EtcdRelease = EtcdRelease::v3(5, 24);
+
+/// How a plan can be undone, from the easiest to the hardest. Policies match on these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RollbackKind {
+    /// The plan only repairs or renews, so there is no commit to revert.
+    NotNeeded,
+    /// Applying the previous configuration is enough.
+    Revert,
+    /// It takes another command, or more than a revert.
+    Manual,
+    /// No test has reverted such a change.
+    Unknown,
+    /// Only a backup leads back, and loses what was written since.
+    Impossible,
+}
+
+/// How to undo a plan.
+#[derive(Serialize)]
+pub struct Rollback {
+    /// The hardest among its changes.
+    pub kind: RollbackKind,
+    /// The sentences for people.
+    #[serde(serialize_with = "super::summary::plain_lines")]
+    pub description: Vec<Help>,
+    /// The number of the step in the timeline from which there is no way back, counted from 1.
+    pub point_of_no_return: Option<usize>,
+}
+
+impl Rollback {
+    /// Judges a plan, whose clusters have these `kinds` of change.
+    pub fn of(
+        plan: &Plan,
+        comparisons: &[Comparison<'_>],
+        kinds: &BTreeSet<ChangeKind>,
+        access: &[Access],
+        timeline: &Timeline,
+    ) -> Rollback {
+        let mut review = Review { plan, timeline, verdicts: Verdicts::default() };
+        if creation::is_everything_new(plan) {
+            let destroy = help!("`{}` deletes the new cluster, with its data", Quorate::Destroy);
+            review.verdicts.manual.push(destroy);
+            return review.verdicts.into_rollback();
+        }
+        review.whole_clusters(kinds);
+        review.kubernetes_release();
+        if access.iter().any(|access| access.kind == AccessKind::Unexplained) {
+            review.verdicts.untested.insert("unexplained content".to_owned());
+        }
+        if plan.options.goal == Goal::Destroy && !plan.is_no_op() {
+            review.verdicts.untested.insert("destroyed resources".to_owned());
+        }
+        for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
+            review.machine(object);
+        }
+        let moving = joining_or_leaving_hosts(plan);
+        for comparison in comparisons {
+            let comes_or_goes = comparison.is_new() || comparison.after().is_none();
+            // Whatever a machine gets or loses with its member or its node is part of that change.
+            if !(comes_or_goes && moving.contains(&host_of(comparison.object))) {
+                review.settings(comparison);
+            }
+        }
+        review.verdicts.into_rollback()
+    }
+}
+
+/// What is known about the changes of a plan.
+#[derive(Default)]
+struct Verdicts {
+    has_proven_change: bool,
+    manual: Vec<Help>,
+    /// What no test has reverted, each as a noun.
+    untested: BTreeSet<String>,
+    /// What cannot be undone, each with the index of its decisive step and its sentences.
+    impossible: Vec<(Option<usize>, Vec<String>)>,
+}
+
+impl Verdicts {
+    fn into_rollback(mut self) -> Rollback {
+        let mut description = Vec::new();
+        let steps = self.impossible.iter().filter_map(|(index, _)| *index);
+        let point_of_no_return = steps.min().map(|index| index + 1);
+        let kind = if !self.impossible.is_empty() {
+            let sentences = self.impossible.into_iter().flat_map(|(_, sentences)| sentences);
+            description.extend(sentences.map(Help::from));
+            RollbackKind::Impossible
+        } else if !self.untested.is_empty() {
+            let untested = some_of(&self.untested);
+            description.push(format!("Unknown: no test covers a revert of {untested}").into());
+            description.append(&mut self.manual);
+            RollbackKind::Unknown
+        } else if !self.manual.is_empty() {
+            description.append(&mut self.manual);
+            RollbackKind::Manual
+        } else if self.has_proven_change {
+            description.push("Revert the commit, and apply".into());
+            RollbackKind::Revert
+        } else {
+            description.push(NOTHING_TO_REVERT.into());
+            RollbackKind::NotNeeded
+        };
+        // All members of a cluster have the same verdict.
+        description.dedup();
+        Rollback { kind, description, point_of_no_return }
+    }
+
+    fn prove_if(&mut self, is_proven: bool, what: impl Into<String>) {
+        if is_proven {
+            self.has_proven_change = true;
+        } else {
+            self.untested.insert(what.into());
+        }
+    }
+
+    fn forbid(&mut self, step: Option<usize>, why: &str) {
+        let when = step.map(|index| format!(" once step {} begins", index + 1));
+        self.impossible
+            .push((step, vec![format!("Not possible{}: {why}", when.unwrap_or_default())]));
+    }
+}
+
+struct Review<'r> {
+    plan: &'r Plan,
+    timeline: &'r Timeline,
+    verdicts: Verdicts,
+}
+
+impl Review<'_> {
+    fn whole_clusters(&mut self, kinds: &BTreeSet<ChangeKind>) {
+        if kinds.contains(&ChangeKind::Destroy) {
+            self.verdicts.forbid(None, "only a backup brings the data back");
+        }
+        if kinds.contains(&ChangeKind::StopManaging) {
+            let adopt = help!("Take the cluster over again with `{}`", Quorate::Adopt.with("HOST"));
+            self.verdicts.manual.push(adopt);
+        }
+        if kinds.contains(&ChangeKind::Create) {
+            self.verdicts.untested.insert("a new cluster beside others".to_owned());
+        }
+        // Each member has a verdict of its own on a step that removes a CA.
+        if kinds.contains(&ChangeKind::Firewall) || kinds.contains(&ChangeKind::RotateCa) {
+            self.verdicts.has_proven_change = true;
+        }
+    }
+
+    fn actions(&self) -> impl Iterator<Item = (usize, &MachineAction)> {
+        let steps = self.timeline.steps.iter().enumerate();
+        steps.filter_map(|(index, step)| Some((index, &step.node.as_ref()?.action)))
+    }
+
+    fn changes_kubernetes_release(&self) -> bool {
+        self.actions().any(|(_, action)| {
+            matches!(action, MachineAction::Upgrade { .. } | MachineAction::SwitchRelease(_))
+        })
+    }
+
+    fn kubernetes_release(&mut self) {
+        let upgrade = self.actions().find_map(|(index, action)| match action {
+            MachineAction::Upgrade { programs, from, to } => {
+                Some((index, programs.len() > 1, minor_of(from) != minor_of(to)))
+            }
+            _ => None,
+        });
+        let Some((index, has_components, is_new_minor)) = upgrade else {
+            self.verdicts.has_proven_change |= self.changes_kubernetes_release();
+            return;
+        };
+        let why = "Kubernetes cannot be downgraded. You would have to reinstall all nodes and \
+                   restore a snapshot, which loses every later change.";
+        self.verdicts.forbid(Some(index), why);
+        let clusters = self.plan.objects.iter().filter(|it| *it.addr.block.kind == *CLUSTER);
+        let mut recorded = clusters.filter_map(previous);
+        let is_soaking = recorded.any(|cluster| text(cluster, "emulating_version").is_some());
+        if has_components && is_new_minor && !is_soaking {
+            let advice = "To keep a way back, add `emulated_version` to this change (docs/upgrade-kubernetes.md)";
+            self.verdicts.impossible.push((None, vec![advice.to_owned()]));
+        }
+    }
+
+    /// Judges what happens to a member or a node, apart from its settings.
+    fn machine(&mut self, object: &PlannedObject) {
+        if !is_member_or_node(object) || object.addr.is_on_lost_host() {
+            return;
+        }
+        match (previous(object), object.change.after()) {
+            (None, Some(_)) => self.verdicts.has_proven_change |= object.importing.is_none(),
+            // A machine that is lost, or that keeps its files, cannot simply join again.
+            (Some(old), None) if object.change.action() == Action::Delete => {
+                let host = Host::of_object(old);
+                let is_cleaned = object.change.steps().iter().any(|step| step.host == host);
+                self.verdicts.prove_if(is_cleaned, "the removal of a lost or adopted machine");
+            }
+            (Some(old), Some(new)) if is_member(&object.addr) => self.member(object, old, new),
+            _ => {}
+        }
+    }
+
+    fn member(&mut self, member: &PlannedObject, old: &Value, new: &Value) {
+        let steps = &self.timeline.steps;
+        if converts(member) {
+            let first = steps.iter().position(|step| step.member.is_some());
+            return self.verdicts.forbid(first, "etcd cannot be converted back to a static pod");
+        }
+        if let Some((from, to)) = releases(member) {
+            if from.minor == to.minor || (from < to && to >= FIRST_WITH_DOWNGRADE) {
+                self.verdicts.has_proven_change = true;
+            } else if from < to {
+                // The cluster keeps its old version for as long as one member does.
+                let last = steps.iter().rposition(|step| step.member.is_some());
+                let why = format!(
+                    "etcd {to} cannot be downgraded. You would have to restore a snapshot."
+                );
+                self.verdicts.forbid(last, &why);
+            } else {
+                self.verdicts.prove_if(to >= FIRST_WITH_UPGRADE, "this downgrade");
+            }
+        }
+        if ca_rotation::changes_bundle(old, new) {
+            self.verdicts.prove_if(ca_rotation::keeps_all_cas(old, new), "this change of CAs");
+        }
+    }
+
+    fn settings(&mut self, comparison: &Comparison<'_>) {
+        let object = comparison.object;
+        if comparison.kind() == manifest::KIND {
+            let declared = |side: Option<&Value>| side?.attr("manifest").cloned();
+            if declared(previous(object)) != declared(comparison.after()) {
+                let how = "Revert the commit and apply, and then delete any new Kubernetes object";
+                self.verdicts.manual.push(how.into());
+            }
+            return;
+        }
+        let comes_or_goes = comparison.is_new() || comparison.after().is_none();
+        if comes_or_goes && !comparison.is_generated {
+            self.verdicts.untested.insert(object.addr.config().to_string());
+            return;
+        }
+        // A CA matters through the members that trust it, which have their own verdict.
+        if comes_or_goes && comparison.kind() == "pki_ca" {
+            return;
+        }
+        for setting in comparison.settings.iter().filter(|setting| !is_repair(object, setting)) {
+            let is_proven = self.is_proven(comparison, setting);
+            self.verdicts.prove_if(is_proven, setting.name());
+        }
+    }
+
+    fn is_proven(&self, comparison: &Comparison<'_>, setting: &Setting) -> bool {
+        let addr = &comparison.object.addr;
+        if comparison.is_generated && is_in_snapshot_job(addr) {
+            return true;
+        }
+        match (comparison.kind(), setting.attribute.as_str()) {
+            // That flag moves data.
+            (_, "extra_args") if setting.key == "wal-dir" => false,
+            (_, "extra_args" | "extra_envs" | "unit_settings") => is_routine(comparison, setting),
+            (_, "cluster_configuration" | "kubelet_configuration" | "control_plane_files") => true,
+            // Once Secrets are encrypted, the list of keys cannot become empty again.
+            (_, "encryption_keys") => setting.old.is_some(),
+            ("kubeadm_cluster" | "kubeadm_node", "kubernetes_version" | "emulating_version") => {
+                self.changes_kubernetes_release()
+            }
+            // A new minor version of containerd can migrate its database.
+            ("container_runtime", _) if setting.key == "version" => {
+                let [old, new] = [setting.old_text(), setting.new_text()]
+                    .map(|version| Some(version?.rsplit_once('.')?.0));
+                old.is_some() && old == new
+            }
+            _ => false,
+        }
+    }
+}
+
+/// Returns true if a setting only returns to the value that the state has.
+fn is_repair(object: &PlannedObject, setting: &Setting) -> bool {
+    let Some(Drift::Changed { stored, .. }) = &object.drift else { return false };
+    let Some(declared) = stored.attr(&setting.attribute) else { return false };
+    object.change.after().and_then(|after| after.attr(&setting.attribute)) == Some(declared)
+}
+
+fn joining_or_leaving_hosts(plan: &Plan) -> BTreeSet<Option<&str>> {
+    let machines = plan.objects.iter().filter(|object| is_member_or_node(object));
+    let moving = machines.filter(|it| previous(it).is_none() || it.change.after().is_none());
+    moving.map(host_of).collect()
+}

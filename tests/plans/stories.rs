@@ -1,0 +1,112 @@
+//! What a reviewer reads about the everyday changes of the README's cluster.
+
+use std::fs;
+use std::path::Path;
+
+use quorate::view::notice::Origin;
+use quorate::view::{html, markdown};
+use quorate_engine::scope::Goal;
+use regex::{Captures, Regex};
+
+use crate::golden;
+use crate::readme_cluster::*;
+use crate::running::{NOW, SimulatedCluster};
+
+async fn summary(cluster: &SimulatedCluster, edits: &[Edit]) -> String {
+    let plan = Box::pin(cluster.plan(&hcl(edits), Goal::Converge, NOW)).await;
+    plan[plan.find("── Summary").unwrap_or_else(|| panic!("{plan}"))..].to_owned()
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_cluster_has_its_own_summary() {
+    let cluster = SimulatedCluster::fresh();
+    let plan = cluster.plan(&hcl(&[]), Goal::Converge, NOW).await;
+    golden("story-create", &plan);
+    assert!(plan.lines().count() <= 60, "{plan}");
+    assert!(!plan.contains("owntime") && !plan.contains("omitStages"), "{plan}");
+
+    for (departure, trace) in [
+        (("- level: Metadata\n  EOT", "- level: None\n  EOT"), "audit/policy.yaml"),
+        ((r#"hostPath  = "/var/log/kubernetes""#, r#"hostPath = "/""#), "extraVolumes.audit-log"),
+        (("verbs: [patch]", r#"verbs: ["*"]"#), "The manifest cni sets"),
+        (OIDC, "oidc-issuer-url"),
+    ] {
+        let access = cluster.summary(&hcl(&[departure])).await["access"].to_string();
+        assert!(access.contains(trace), "{trace}: {access}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn everyday_changes_say_what_happens_first_what_is_down_and_how_to_undo_them() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    for (name, edit) in [
+        ("upgrade", NEXT_MINOR),
+        ("soak", SOAK),
+        ("reconfigure", OIDC),
+        ("replace", REPLACED),
+        ("worker", WORKER),
+    ] {
+        golden(&format!("story-{name}"), &summary(&cluster, &[edit]).await);
+    }
+    cluster.apply(&hcl(&[SECOND_KEY])).await;
+    golden("story-key", &summary(&cluster, &[SECOND_KEY_FIRST]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_says_in_every_view_that_it_cannot_be_undone() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    for (edit, is_final) in [(NEXT_MINOR, true), (SOAK, false)] {
+        let text = summary(&cluster, &[edit]).await;
+        assert_eq!(text.ends_with("\nThis change cannot be undone.\n"), is_final, "{text}");
+        let plan = cluster.planned(&hcl(&[edit])).await;
+        let comment = markdown::render(&[(&plan).into()], markdown::COMMENT_LIMIT);
+        let heading = comment.lines().next().unwrap();
+        assert_eq!(heading.contains("cannot be undone"), is_final, "{heading}");
+        let mut page = Vec::new();
+        html::render(&plan, &Origin::default(), &[], &mut page).unwrap();
+        assert_eq!(String::from_utf8(page).unwrap().contains("Point of no return"), is_final);
+    }
+    cluster.apply(&hcl(&[SOAK])).await;
+    let completion = summary(&cluster, &[NEXT_MINOR]).await;
+    assert!(completion.ends_with("cannot be undone.\n"), "{completion}");
+    assert!(!completion.contains("emulated_version"), "{completion}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn replacement_has_the_edits_of_the_load_balancer_in_its_only_order() {
+    let cluster = SimulatedCluster::of_readme(&[LOAD_BALANCER]).await;
+    let text = summary(&cluster, &[LOAD_BALANCER, REPLACED]).await;
+    assert_eq!(text.matches("\nOrder ").count(), 1, "{text}");
+    let order = &cluster.summary(&hcl(&[LOAD_BALANCER, REPLACED])).await["order"];
+    let [first, .., last] = &order.as_array().unwrap()[..] else { panic!("{order}") };
+    let added = "You, first: add 10.0.0.9 to the load balancer at 10.0.0.100:6443";
+    assert_eq!(first["description"], added);
+    assert_eq!(last["description"], "You, afterward: remove 10.0.0.6 from the load balancer");
+}
+
+#[tokio::test(start_paused = true)]
+async fn renamed_machine_is_explained_with_what_the_configuration_has() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let renamed = hcl(&[
+        ("cp2 = ", "master2 = "),
+        ("name      = each.key", r#"name = replace(each.key, "master", "cp")"#),
+    ]);
+    let refusal = cluster.plan(&renamed, Goal::Converge, NOW).await;
+    assert!(refusal.contains("Cannot rename a control plane node"), "{refusal}");
+    assert!(!refusal.contains("control_planes"), "{refusal}");
+}
+
+/// `SNAPSHOTS=overwrite` updates the page from the golden files.
+#[test]
+fn reference_shows_the_real_summaries() {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let page = root.join("docs/reference/plans.md");
+    let block = Regex::new(r"(?s)(```text golden=(\S+)\n).*?```").unwrap();
+    let text = fs::read_to_string(&page).unwrap();
+    let current = block.replace_all(&text, |found: &Captures<'_>| {
+        let golden = root.join(format!("tests/plans/golden/{}.txt", &found[2]));
+        let plan = fs::read_to_string(golden).unwrap();
+        format!("{}{}```", &found[1], &plan[plan.find("── Summary").unwrap()..])
+    });
+    snapbox::assert_data_eq!(&*current, snapbox::Data::read_from(&page, None).raw());
+}
