@@ -67,7 +67,7 @@ jobs:
       - name: Write a cluster's files with the packaged binary
         run: |
           tar -xzf target/package/*.tar.gz --strip-components=1 -C "$RUNNER_TEMP"
-          quorate() { "$RUNNER_TEMP/bin/quorate" -C examples/quickstart "$@"; }
+          quorate() { "$RUNNER_TEMP/bin/quorate" -C examples/local-directories "$@"; }
           quorate init
           quorate apply -auto-approve
           quorate plan -detailed-exitcode

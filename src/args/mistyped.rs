@@ -46,7 +46,7 @@ const ETCD_TASKS: [(&[&str], &str); 17] = [
     ),
     (
         &["create", "deploy", "install", "bootstrap"],
-        "run \"quorate init\", then \"quorate apply\"; see docs/quick-start.md",
+        "run \"quorate init\", then \"quorate apply\"; see docs/etcd.md",
     ),
     (&["revoke", "cert revoke"], "add it to \"revoked_serials\"; see docs/certificates.md"),
     (&["patch", "drain"], "run \"quorate reboot\"; see docs/restart-and-reboot.md"),

@@ -25,7 +25,7 @@ fn configurations(dir: &Path) -> Vec<PathBuf> {
 
 fn has_advisory(version: &str) -> bool {
     let workspace = Workspace::of("/nonexistent".as_ref());
-    let example = include_str!("../../examples/quickstart/main.hcl");
+    let example = include_str!("../../examples/local-directories/main.hcl");
     fs::write(path(&workspace, "main.hcl"), example.replace(DEFAULT_VERSION, version)).unwrap();
     succeeds(&workspace, "quorate init");
     let plan = workspace.run("quorate plan");

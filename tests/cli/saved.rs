@@ -158,7 +158,7 @@ fn a_plan_with_errors_is_not_written() {
 #[test]
 fn a_cluster_is_shown_and_applied_as_it_was_planned() {
     let workspace = workspace();
-    let cluster = include_str!("../../examples/quickstart/main.hcl");
+    let cluster = include_str!("../../examples/local-directories/main.hcl");
     let cluster = &cluster.replace("etcd_version", "# etcd_version");
     fs::write(path(&workspace, "main.hcl"), cluster).unwrap();
     let planned = succeeds(&workspace, "quorate plan -out=plan.bin");

@@ -38,7 +38,7 @@ fn assert_installed(host: &str, prefix: &str) {
     lab::on(host, &format!("test -s {prefix}/share/man/man1/quorate-apply.1.gz"));
 }
 
-/// `docs::first_contact` follows the whole quick start with this package.
+/// `docs::first_contact` follows all of `docs/etcd.md` with this package.
 fn check_debian_package(package: &Path) {
     copy(package, WORKSTATION, "/tmp/quorate.deb");
     lab::on(WORKSTATION, "dpkg --install /tmp/quorate.deb");

@@ -370,7 +370,7 @@ fn paths_below(dir: &Path) -> Vec<String> {
 #[tokio::test]
 async fn three_members_apply_converge_and_destroy() {
     let bench = Bench::new();
-    let hcl = file("examples/quickstart/main.hcl");
+    let hcl = file("examples/local-directories/main.hcl");
     let planned = bench.apply(&hcl).await;
     // Per host: CA file, four certificates, kubelet, member. Then the CA and the cluster.
     assert_eq!(planned.changes.len(), 3 * 7 + 2, "{:#?}", planned.changes);
@@ -424,7 +424,7 @@ async fn manual_changes_are_reverted() {
 #[tokio::test]
 async fn certificate_is_renewed_in_place() {
     let bench = Bench::new();
-    let hcl = file("examples/quickstart/main.hcl");
+    let hcl = file("examples/local-directories/main.hcl");
     bench.apply(&hcl).await;
     let (key, member) = (
         "infra0/etc/kubernetes/pki/etcd/server.key",

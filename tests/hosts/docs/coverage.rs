@@ -23,7 +23,7 @@ const COVERED: [&str; 24] = [
     "kubernetes-certificates.md",
     "kubernetes-health.md",
     "kubernetes.md",
-    "quick-start.md",
+    "etcd.md",
     "reconfigure-kubernetes.md",
     "recover-deleted-data.md",
     "repair-before-adoption.md",

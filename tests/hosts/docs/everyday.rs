@@ -5,7 +5,7 @@ use std::path::Path;
 use super::reader::{Hosts, MEMBERS, Reader, assert_contains};
 use crate::lab;
 
-/// The members of the quick start.
+/// The members of `docs/etcd.md`.
 pub const THREE: [&str; 3] = ["infra0", "infra1", "infra2"];
 
 /// Returns the result of a command on each of the first three hosts.
@@ -28,7 +28,7 @@ pub fn assert_version(reader: &Reader, version: &str) {
 #[ignore = "needs the lab"]
 fn cluster_is_created_configured_used_and_deleted() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..4]);
-    reader.follow_and_apply("quick-start.md#change-etcd-flags");
+    reader.follow_and_apply("etcd.md#change-etcd-flags");
     let has_flags =
         "grep -cE 'QUOTA_BACKEND_BYTES=.?8589934592|LOG_LEVEL=.?debug' /etc/default/etcd";
     assert_eq!(on_each(has_flags), ["1", "1", "2"]);
@@ -36,7 +36,7 @@ fn cluster_is_created_configured_used_and_deleted() {
     read_hosts_from_inventories(&mut reader);
     reader.assert_converged(&THREE);
 
-    reader.follow("quick-start.md#delete-the-cluster");
+    reader.follow("etcd.md#delete-the-cluster");
     let remains = "ls -d /var/lib/etcd/member /etc/etcd/*.key /opt/etcd* 2>/dev/null
                    grep -sx etcd /proc/[0-9]*/comm || true";
     assert_eq!(on_each(remains), ["", "", ""]);
@@ -61,7 +61,7 @@ fn connect_clients(reader: &mut Reader) {
     assert_contains(&reader.follow("connect-clients.md#issue-a-client-certificate"), "is healthy");
 }
 
-/// The inventories list the hosts of the quick start, so no member may restart.
+/// The inventories list the hosts of `docs/etcd.md`, so no member may restart.
 fn read_hosts_from_inventories(reader: &mut Reader) {
     let before = invocations();
     for (section, port) in [

@@ -1,4 +1,4 @@
-//! What a newcomer tries first: the package and the quick start.
+//! What a newcomer tries first: the package and `docs/etcd.md`.
 
 use crate::docs::reader::{Hosts, MEMBERS, Reader, assert_contains};
 use crate::lab;
@@ -11,7 +11,7 @@ fn package_is_installed_on_a_fresh_host_and_follows_the_quick_start() {
     let binary = std::env::var("QUORATE_BINARY");
     let binary = binary.as_deref().unwrap_or(env!("CARGO_BIN_EXE_quorate"));
     let (repository, mirror) = (env!("CARGO_MANIFEST_DIR"), lab::mirror());
-    let steps = reader.code_of("quick-start.md#create-a-cluster").replace(mirror, "$HOME/mirror");
+    let steps = reader.code_of("etcd.md#create-a-cluster").replace(mirror, "$HOME/mirror");
     std::fs::write(reader.terminal.home().join("steps"), steps).unwrap();
     let output = reader.run(&format!(
         "CARGO_TARGET_DIR=~ SOURCE_DATE_EPOCH=0 QUORATE_BINARY={binary} {repository}/package

@@ -187,7 +187,7 @@ fn quick_start_and_restore_work_with_uutils_sudo_rs_and_an_immutable_usr() {
         lab(&["readonly", host, "/usr"]);
     }
     on_each("sync --version | grep uutils && sudo --version 2>&1 | grep sudo-rs");
-    reader.follow("quick-start.md#create-a-cluster");
+    reader.follow("etcd.md#create-a-cluster");
     reader.run(&format!("{RESTORE}; quorate snapshot verify latest"));
     reader.assert_converged(&THREE);
 }

@@ -65,10 +65,10 @@ impl Reader {
         Reader { terminal, hosts: Hosts::Bare, addresses, unfinished: BTreeMap::new() }
     }
 
-    /// Creates the cluster of the quick start, writes a key, and continues in a fresh clone.
+    /// Creates the cluster of `docs/etcd.md`, writes a key, and continues in a fresh clone.
     pub fn after_quick_start(hosts: Hosts, addresses: &[&'static str]) -> Reader {
         let mut reader = Reader::new(hosts, addresses);
-        reader.follow("quick-start.md#create-a-cluster");
+        reader.follow("etcd.md#create-a-cluster");
         reader.run("quorate validate && quorate etcdctl put first written");
         reader.continue_in_fresh_clone();
         reader

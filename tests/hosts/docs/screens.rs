@@ -53,15 +53,15 @@ fn nine_tasks_fit_their_row_budgets_and_match_the_pages() {
 
 impl Session {
     fn create_and_connect(&mut self) {
-        let [_, _, apply] = [(); 3].map(|()| self.step("quick-start.md#create-a-cluster"));
+        let [_, _, apply] = [(); 3].map(|()| self.step("etcd.md#create-a-cluster"));
         self.fits(&apply, 70, "Create an etcd 3.6.17 cluster");
         // Only the lab gets etcd from a mirror.
         let mirror = Regex::new(r#"\+ etcd's binaries come from[^"]*"[^"]*"\s+"#).unwrap();
-        self.shows("quick-start.md", "create", &mirror.replace(summary(&apply), ""));
+        self.shows("etcd.md", "create", &mirror.replace(summary(&apply), ""));
         self.reader.run("quorate etcdctl put first written");
         self.lead_from_infra0();
-        let status = self.step("quick-start.md#create-a-cluster");
-        self.shows("quick-start.md", "status", status.split("\n\n").nth(1).unwrap());
+        let status = self.step("etcd.md#create-a-cluster");
+        self.shows("etcd.md", "status", status.split("\n\n").nth(1).unwrap());
 
         self.reader.terminal.install(&Path::new(&lab::env("LAB_ETCD")).join("3.6.17/etcdctl"));
         let [issued, _] =

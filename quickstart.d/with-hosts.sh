@@ -66,5 +66,5 @@ open_shell() {
 The configuration is in main.hcl. For the whole plans and their steps: less -R ~/tour.log
 END
   isolated PS1='quickstart$ ' EDITOR="${EDITOR:-vi}" bash --norc -i || true
-  echo "Removing the hosts. To create a cluster on your own, see docs/quick-start.md."
+  echo "Removing the hosts. To create a cluster on your own, see docs/etcd.md."
 }

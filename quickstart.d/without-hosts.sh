@@ -4,9 +4,9 @@
 tour_without_hosts() {
   mkdir "$work/directories" "$work/recorded"
 
-  heading "Apply examples/quickstart, which writes each member's files to a directory"
+  heading "Apply examples/local-directories, which writes each member's files to a directory"
   cd "$work/directories" || exit
-  cp "$repository/examples/quickstart/main.hcl" .
+  cp "$repository/examples/local-directories/main.hcl" .
   run_briefly quorate init
   run_briefly quorate apply -auto-approve
 
@@ -16,7 +16,7 @@ tour_without_hosts() {
 
   heading "Review an upgrade as in a pull request, from the recorded state of a real cluster"
   cd "$work/recorded" || exit
-  cp "$repository"/tour/recorded/* .
+  cp "$repository"/quickstart.d/recorded/* .
   mv state.json quorate.state.json
   edit "s/\"$RELEASE\"/\"$NEXT_RELEASE\"/"
   run_briefly quorate plan -offline

@@ -120,8 +120,8 @@ start_hosts() {
   require ca-certificates:update-ca-certificates
   find_sshd || needs_packages openssh-server || return
 
-  ln -s "$repository"/tour/bin/* "$work/bin"
-  quietly isolated "$repository/tour/hosts" create "$cgroup" $$ &&
+  ln -s "$repository"/quickstart.d/bin/* "$work/bin"
+  quietly isolated "$repository/quickstart.d/hosts" create "$cgroup" $$ &&
     quietly isolated power on infra0 infra1 infra2 &&
     quietly isolated ssh infra0 true ||
     needs_privileges "a host failed to start ($(tail -n 1 "$work/output" | tr -d '\r'))" || return

@@ -10,7 +10,7 @@ styled() {
 
 heading() { echo; styled '1;36' "# $1"; }
 
-remove_hosts() { [ ! -L "$1/cgroup" ] || TOUR=$1 "$repository/tour/hosts" remove; }
+remove_hosts() { [ ! -L "$1/cgroup" ] || TOUR=$1 "$repository/quickstart.d/hosts" remove; }
 
 # The name of a directory has the ID of its process, so that concurrent runs leave each other alone.
 remove_killed_sessions() {

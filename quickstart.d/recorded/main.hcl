@@ -1,4 +1,4 @@
-# The cluster of state.json, which tour/record has created and removed. Do not copy quorate.lock: it
+# The cluster of state.json, which quickstart.d/record has created and removed. Do not copy quorate.lock: it
 # has the checksums of the lab's builds, not those of the official releases.
 
 module "etcd" {
