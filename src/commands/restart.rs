@@ -21,7 +21,8 @@ use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::review::{
-    Field, KubernetesSummary, NOTHING_TO_REVERT, Timeline, grouped, rollout, step_line,
+    Field, KubernetesSummary, NOTHING_TO_REVERT, Timeline, grouped, lost_in_drains, rollout,
+    step_line,
 };
 use crate::run::condition::{self, Condition, SECOND_QUERY_AFTER};
 use crate::run::maintenance::{begin, printer};
@@ -180,7 +181,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
     fields.extend([("Order", Timeline::of_turns(plan).lines()), ("Downtime", downtimes)]);
     fields.push(("Rollback", vec![NOTHING_TO_REVERT.to_owned()]));
     let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
-    let mut lost: Vec<String> = plan.disruptions().flat_map(|turn| turn.lost.clone()).collect();
+    let mut lost = lost_in_drains(plan.disruptions());
     if lost.is_empty() {
         lost.push("None".to_owned());
     }

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::provider::machines::{Disruption, Drain};
 use quorate_engine::world::{Host, Op, Step};
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::recovery::has_encryption_keys;
@@ -21,7 +22,7 @@ pub fn deleted(plan: &Plan) -> Vec<Help> {
         _ => None,
     });
     let keys = plan.objects.iter().filter_map(|object| lost_key(plan, object));
-    let drained = plan.disruptions.iter().flat_map(|turn| turn.lost.clone());
+    let drained = lost_in_drains(plan.disruptions.iter());
     trees
         .into_iter()
         .chain(pruned_snapshots(plan))
@@ -29,6 +30,19 @@ pub fn deleted(plan: &Plan) -> Vec<Help> {
         .map(Help::from)
         .chain(keys)
         .collect()
+}
+
+/// Lists what the drains of these turns delete. The nodes whose pods are unknown share one line,
+/// because an offline plan knows the pods of none.
+pub fn lost_in_drains<'t>(turns: impl Iterator<Item = &'t Disruption>) -> Vec<String> {
+    let (unknown, listed): (Vec<&Disruption>, Vec<&Disruption>) =
+        turns.partition(|turn| matches!(turn.drain, Drain::Planned { pods: None, .. }));
+    let mut lines: Vec<String> = listed.iter().flat_map(|turn| turn.lost.clone()).collect();
+    if !unknown.is_empty() {
+        let nodes = some_of(unknown.iter().map(|turn| &turn.name));
+        lines.push(format!("any emptyDir data and bare pods on {nodes} (not listed)"));
+    }
+    lines
 }
 
 /// Lists the snapshots that the job will prune only because the plan lowers a limit. The numbers

@@ -39,6 +39,7 @@ mod value_diff;
 pub use access::kubernetes_access;
 pub use access::{Access, AccessKind, Effect};
 pub use control_plane::KubernetesSummary;
+pub use data_loss::lost_in_drains;
 pub use folded::is_folded;
 pub use headline::{counts, counts_done, no_changes_sentence, plan_counts};
 pub use node_changes::{is_kubeadm, kubernetes_changes};

@@ -209,7 +209,8 @@ impl Review<'_> {
         let mut recorded = clusters.filter_map(previous);
         let is_soaking = recorded.any(|cluster| text(cluster, "emulating_version").is_some());
         if has_components && is_new_minor && !is_soaking {
-            let advice = "To keep a way back, add `emulated_version` to this change (docs/upgrade-kubernetes.md)";
+            let advice = "To keep a way back, add `emulated_version` to this change \
+                          (docs/upgrade-kubernetes.md)";
             self.verdicts.impossible.push((None, vec![advice.to_owned()]));
         }
     }
