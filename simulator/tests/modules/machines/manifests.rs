@@ -140,6 +140,7 @@ async fn mistakes_are_refused_before_any_host_changes() {
     for (hcl, expected) in [
         (with_object(&["cp0"], "Secret"), "Secret a would be in plaintext"),
         (hcl.replace("kind: Namespace", "kind: [Namespace"), "of the manifest is:"),
+        (hcl.replace("local.flannel }", r##""# Set a port." }"##), "first one is: Set a port."),
         (twice, "cni and copy both have Namespace kube-flannel"),
         (hcl.replace("audit-log-maxage ", "\"--oidc-issuer-url\" "), "Remove the leading dashes"),
         (hcl.replace("{ tlsCipherSuites", "{ maxPod = 200, tlsCipherSuites"), "maxPods"),

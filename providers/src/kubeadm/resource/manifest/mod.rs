@@ -248,6 +248,15 @@ fn parse(text: &str) -> Result<Vec<Object>, Refusal> {
     let refusal = |error| Refusal::of(Names::<ManifestAttrs>::manifest, error);
     let objects =
         manifest::parse(text).map_err(|why| refusal(Diagnostic::error("Invalid manifest", why)))?;
+    if objects.is_empty() {
+        // An output that has nothing to offer says why in a comment.
+        let detail = match text.lines().find_map(|line| line.trim().strip_prefix('#')) {
+            Some(comment) => format!("It has only comments. The first one is:{comment}"),
+            None => "It is empty.".to_owned(),
+        };
+        let help = "Give it an object, or remove it from `manifests`.";
+        return Err(refusal(Diagnostic::error("Manifest has no objects", detail).help(help)));
+    }
     let is_secret = |object: &&Object| object.id.kind == "Secret" && object.id.group().is_empty();
     if let Some(secret) = objects.iter().find(is_secret) {
         let detail = format!("{} would be in plaintext in the state and in plans.", secret.id);
