@@ -52,11 +52,3 @@ output "kubeadm_etcd" {
   } } })
   description = "The `etcd.external` block of kubeadm's ClusterConfiguration, for the nodes in `control_planes`."
 }
-
-output "prometheus_scrape_config" {
-  value = yamlencode({
-    job_name       = local.name
-    static_configs = [{ targets = flatten([for url in var.metrics_urls : [for address in values(local.addresses) : replace(trimprefix(url, "http://"), "0.0.0.0", address)] if !can(regex("//(127\\.|localhost:|\\[::1\\])", url))]) }]
-  })
-  description = "A Prometheus scrape_configs entry. Requires a URL such as http://0.0.0.0:2381 in metrics_urls."
-}

@@ -27,7 +27,7 @@ macro_rules! etcd_module {
         ($name, files!(
             "etcd-common": [
                 "common_outputs.hcl", "common_variables.hcl", "firewall.hcl",
-                "kubernetes.hcl", "members.hcl", "pki.hcl"
+                "kubernetes.hcl", "members.hcl", "metrics.hcl", "pki.hcl"
             ],
             $name: [$($file),+]
         ))
