@@ -81,7 +81,8 @@ mod tests {
 
     #[test]
     fn removal_names_the_kubernetes_keys() {
-        let state = parse(include_bytes!("../../state-examples/0.1.0/state.json"), "").unwrap();
+        let state =
+            parse(include_bytes!("../../state-examples/0.1.0/quorate.state.json"), "").unwrap();
         let removed = ["age1bob".to_owned()].into();
         let change = RecipientChange { removed, ..RecipientChange::default() };
         let mut plan = Plan { recipients: Some(change), ..Plan::default() };

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use quorate_operations::backup::download;
 use quorate_operations::backup::snapshot_file::Snapshot;
@@ -9,7 +10,7 @@ use quorate_operations::backup::source::SnapshotSource;
 use quorate_operations::registry;
 use quorate_providers::seal::Unsealer;
 
-use super::saved::{path, succeeds};
+use super::saved::{path, succeeds, text};
 use super::unreachable_hosts::applied;
 
 pub fn fixture(name: &str) -> PathBuf {
@@ -18,7 +19,7 @@ pub fn fixture(name: &str) -> PathBuf {
 
 #[test]
 fn every_object_in_a_state_of_0_1_0_fits_its_schema() {
-    let text = fs::read(fixture("state.json")).unwrap();
+    let text = fs::read(fixture("quorate.state.json")).unwrap();
     let state = quorate_engine::state::parse(&text, "state.json").unwrap();
     for kind in ["etcd_cluster", "etcd_service", "pki_ca", "kubeadm_cluster", "kubeadm_node"] {
         assert!(state.objects.iter().any(|(addr, _)| &*addr.block.kind == kind), "{kind}");
@@ -34,7 +35,7 @@ fn every_object_in_a_state_of_0_1_0_fits_its_schema() {
 #[test]
 fn keys_and_history_in_a_state_of_0_1_0_are_read() {
     let workspace = applied("");
-    fs::copy(fixture("state.json"), path(&workspace, "quorate.state.json")).unwrap();
+    fs::copy(fixture("quorate.state.json"), path(&workspace, "quorate.state.json")).unwrap();
     fs::copy(fixture("identity.txt"), path(&workspace, "identity.txt")).unwrap();
     succeeds(&workspace, "QUORATE_IDENTITY=identity.txt quorate kubernetes export-keys keys");
     assert!(fs::read_to_string(path(&workspace, "keys/sa.key")).unwrap().contains("PRIVATE KEY"));
@@ -59,4 +60,31 @@ fn backup_of_0_1_0_is_decrypted_and_matches_its_manifest() {
     assert!(snapshot.has_checksum && manifest.hashkv.is_some());
     // The backup has the data of Kubernetes.
     assert!(snapshot.revision > 100);
+}
+
+/// `state-examples/README.md` invites readers to do this.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn recorded_cluster_is_planned_offline_as_it_is() {
+    let directory = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(fixture("")).unwrap().map(Result::unwrap) {
+        if entry.path().is_file() {
+            fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
+        }
+    }
+    // Months later, the plan renews the recorded certificates.
+    let output = Command::new("faketime")
+        .args([
+            "2027-03-01",
+            env!("CARGO_BIN_EXE_quorate"),
+            "plan",
+            "-offline",
+            "-detailed-exitcode",
+        ])
+        .current_dir(&directory)
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+        .output()
+        .unwrap();
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
 }

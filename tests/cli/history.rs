@@ -108,7 +108,7 @@ END"#;
         shell.args(["-ec", script]).current_dir(path(&workspace, "")).status().unwrap().success()
     );
     let mut state: Json =
-        serde_json::from_slice(&fs::read(fixture("state.json")).unwrap()).unwrap();
+        serde_json::from_slice(&fs::read(fixture("quorate.state.json")).unwrap()).unwrap();
     use_local_hosts(&mut state, &path(&workspace, "node"));
     fs::write(path(&workspace, "quorate.state.json"), state.to_string()).unwrap();
     let earlier = history(&workspace).len();
