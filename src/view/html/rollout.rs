@@ -37,7 +37,7 @@ impl Mark {
             Mark::Leaves => ("−", "leaves", "leaves"),
             Mark::MemberDown => ("E", "down", "its etcd member is down"),
             Mark::ApiServerDown => ("A", "down", "its API server is down"),
-            Mark::PodsStop => ("P", "drained", "its pods are evicted or stop"),
+            Mark::PodsStop => ("P", "down", "its pods are evicted or stop"),
             Mark::Changes => ("~", "changes", "changes, and keeps serving"),
             Mark::Serves => ("·", "serves", "serves"),
         }
@@ -54,6 +54,12 @@ pub fn write(plan: &Plan, summary: &Summary, out: &mut dyn Write) -> io::Result<
     names.extend(steps.iter().filter_map(|step| step.machine.as_deref()));
     let mut names = Vec::from_iter(names);
     names.sort_by_cached_key(|name| natural_sort_key(name));
+    if names.len() > MAX_UPRIGHT_NAMES {
+        // The eye can follow a diagonal through many columns.
+        names.sort_by_cached_key(|name| {
+            steps.iter().position(|step| step.machine.as_deref() == Some(name))
+        });
+    }
 
     let class = if names.len() > MAX_UPRIGHT_NAMES { "rollout many" } else { "rollout" };
     write!(
