@@ -42,6 +42,10 @@ flags_file() { echo "$work/hosts/$1/etc/default/etcd"; }
 set_input() { sed -i "/^  $1 *=/d; /^  source *= \"builtin:/a\\  $1 = $2" shared/main.hcl; }
 set_quota() { set_input extra_args "{ quota-backend-bytes = $1 }"; }
 
+use_test_backend() {
+  sed -i 's/example-etcd-states/states/; s/"eu-central-1"/"us-east-1"\n    use_path_style = true/' "$@"
+}
+
 # Adds a release to the mirror, whose binaries never run: add_release VERSION
 add_release() (
   release=etcd-v$1-linux-amd64
@@ -65,6 +69,8 @@ touch "$work/out"
 git init -q -b main "$work/desk"
 cd "$work/desk" || exit
 cp -r "$here/../../examples/gitops/." .
+# Only one test needs it, because it has no directory hosts.
+mv clusters/prod/kubernetes "$work"
 ada=$(identity ada) bob=$(identity bob)
 for wave in dev staging prod; do
   sed -i "s/\"age1[^\"]*\"\(.*\)/\"$(identity $wave)\"\1\n\"$ada\",\n\"$bob\", # Bob/" \
@@ -73,6 +79,6 @@ done
 add_release 3.6.17
 set_input etcd_version '"3.6.17"'
 set_input etcd_mirror "\"$work/mirror\""
-sed -i "s/example-etcd-states/states/; s/\"eu-central-1\"/\"us-east-1\"\n    use_path_style = true/" clusters/*/eu/main.hcl
+use_test_backend clusters/*/eu/main.hcl
 sed -i "s|host_user .*|transport = \"directory\"\n  root_dir = \"$work/hosts\"|" shared/main.hcl
 for wave in dev staging prod; do holds as ada quorate -C "clusters/$wave/eu" init; done

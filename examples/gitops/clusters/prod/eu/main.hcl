@@ -10,9 +10,9 @@ module "etcd" {
   source = "../../../shared"
 
   members = {
-    prod0 = "10.0.0.6"
-    prod1 = "10.0.0.7"
-    prod2 = "10.0.0.8"
+    prod0 = "10.0.3.6"
+    prod1 = "10.0.3.7"
+    prod2 = "10.0.3.8"
   }
 }
 
