@@ -27,8 +27,11 @@ pub const NEXT_MINOR: Edit = (r#"= "1.36.8""#, r#"= "1.37.3""#);
 pub const SOAK: Edit = (r#"= "1.36.8""#, "= \"1.37.3\"\nemulated_version = \"1.36.8\"");
 pub const REPLACED: Edit = (r#"cp0 = "10.0.0.6""#, r#"cp3 = "10.0.0.9""#);
 pub const WORKER: Edit = ("workers = {}", r#"workers = { w0 = "10.0.0.20" }"#);
-pub const OIDC: Edit =
-    ("audit-log-maxage ", "oidc-issuer-url = \"https://id.example.org\"\naudit-log-maxage ");
+pub const OIDC: Edit = (
+    "audit-log-maxage ",
+    "oidc-issuer-url = \"https://id.example.org\"\noidc-client-id = \"kubernetes\"\n\
+     audit-log-maxage ",
+);
 pub const SECOND_KEY: Edit = (r#"["key1"]"#, r#"["key1", "key2"]"#);
 pub const SECOND_KEY_FIRST: Edit = (r#"["key1"]"#, r#"["key2", "key1"]"#);
 pub const LOAD_BALANCER: Edit =

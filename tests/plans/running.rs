@@ -170,17 +170,28 @@ impl SimulatedCluster {
 
     /// Returns the output of `plan`.
     pub async fn plan(&self, hcl: &str, options: impl Into<PlanOptions>, now: i64) -> String {
+        Box::pin(self.plan_in(VIEW, hcl, options, now)).await
+    }
+
+    /// Like [`SimulatedCluster::plan`], in another terminal.
+    pub async fn plan_in(
+        &self,
+        view: ViewOptions,
+        hcl: &str,
+        options: impl Into<PlanOptions>,
+        now: i64,
+    ) -> String {
         let mut made = self.run(hcl, options, now, false).await;
         let mut out = Vec::new();
         if let Some(planning) = &made.planning {
-            plan::render(&planning.plan, VIEW, &mut out).unwrap();
+            plan::render(&planning.plan, view, &mut out).unwrap();
             let warnings = planning.plan.warnings.iter().cloned();
             warnings.for_each(|warning| made.diagnostics.push(warning));
         }
-        diagnostic::render(&made.diagnostics, &made.sources, VIEW, &mut out).unwrap();
+        diagnostic::render(&made.diagnostics, &made.sources, view, &mut out).unwrap();
         if let Some(planning) = &made.planning {
             let summary = Summary::of(&planning.plan, made.diagnostics.iter().map(|of| of.summary));
-            let mut page = Page::new(&mut out, VIEW);
+            let mut page = Page::new(&mut out, view);
             write_fields(&mut page, &summary.fields(&Invocation::default())).unwrap();
             write_last_line(&mut page, &summary).unwrap();
         }

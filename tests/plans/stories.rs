@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use quorate::view::notice::Origin;
-use quorate::view::{html, markdown};
+use quorate::view::{ViewOptions, html, markdown};
 use quorate_engine::scope::Goal;
 use regex::{Captures, Regex};
 
@@ -12,8 +12,21 @@ use crate::golden;
 use crate::readme_cluster::*;
 use crate::running::{NOW, SimulatedCluster};
 
+const PAGES_WITH_SUMMARIES: [&str; 7] = [
+    "README.md",
+    "docs/encrypt-secrets.md",
+    "docs/kubernetes.md",
+    "docs/reconfigure-kubernetes.md",
+    "docs/reference/plans.md",
+    "docs/replace-kubernetes-nodes.md",
+    "docs/upgrade-kubernetes.md",
+];
+
+/// As wide as the documentation, which shows these summaries.
+const VIEW: ViewOptions = ViewOptions::new(false, 100);
+
 async fn summary(cluster: &SimulatedCluster, edits: &[Edit]) -> String {
-    let plan = Box::pin(cluster.plan(&hcl(edits), Goal::Converge, NOW)).await;
+    let plan = Box::pin(cluster.plan_in(VIEW, &hcl(edits), Goal::Converge, NOW)).await;
     plan[plan.find("── Summary").unwrap_or_else(|| panic!("{plan}"))..].to_owned()
 }
 
@@ -21,7 +34,7 @@ async fn summary(cluster: &SimulatedCluster, edits: &[Edit]) -> String {
 async fn new_cluster_has_its_own_summary() {
     let cluster = SimulatedCluster::fresh();
     let plan = cluster.plan(&hcl(&[]), Goal::Converge, NOW).await;
-    golden("story-create", &plan);
+    golden("story-create", &summary(&cluster, &[]).await);
     assert!(plan.lines().count() <= 60, "{plan}");
     assert!(!plan.contains("owntime") && !plan.contains("omitStages"), "{plan}");
 
@@ -48,6 +61,9 @@ async fn everyday_changes_say_what_happens_first_what_is_down_and_how_to_undo_th
     ] {
         golden(&format!("story-{name}"), &summary(&cluster, &[edit]).await);
     }
+    cluster.apply(&hcl(&[SOAK])).await;
+    golden("story-soak-rollback", &summary(&cluster, &[]).await);
+    cluster.apply(&hcl(&[])).await;
     cluster.apply(&hcl(&[SECOND_KEY])).await;
     golden("story-key", &summary(&cluster, &[SECOND_KEY_FIRST]).await);
 }
@@ -96,17 +112,43 @@ async fn renamed_machine_is_explained_with_what_the_configuration_has() {
     assert!(!refusal.contains("control_planes"), "{refusal}");
 }
 
-/// `SNAPSHOTS=overwrite` updates the page from the golden files.
+#[tokio::test(start_paused = true)]
+async fn sample_comment_of_the_documentation_is_real() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let plan = cluster.planned(&hcl(&[NEXT_MINOR])).await;
+    let mut source = markdown::Source::from(&plan);
+    source.origin.directory = "clusters/prod/kubernetes".to_owned();
+    let comment = markdown::render(&[source], markdown::COMMENT_LIMIT);
+    let top = comment.split("\n\n").take(2).collect::<Vec<_>>().join("\n\n");
+    let quoted: String =
+        top.lines().map(|line| format!("{}\n", format!("> {line}").trim_end())).collect();
+    let sample = Regex::new(r"(?s)(<!-- sample comment -->\n).*?(<!-- end -->)").unwrap();
+    assert_page("docs/ci-cd.md", &sample, |found| format!("{}{quoted}{}", &found[1], &found[2]));
+}
+
 #[test]
-fn reference_shows_the_real_summaries() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let page = root.join("docs/reference/plans.md");
+fn pages_show_the_real_summaries() {
     let block = Regex::new(r"(?s)(```text golden=(\S+)\n).*?```").unwrap();
-    let text = fs::read_to_string(&page).unwrap();
-    let current = block.replace_all(&text, |found: &Captures<'_>| {
-        let golden = root.join(format!("tests/plans/golden/{}.txt", &found[2]));
-        let plan = fs::read_to_string(golden).unwrap();
-        format!("{}{}```", &found[1], &plan[plan.find("── Summary").unwrap()..])
-    });
-    snapbox::assert_data_eq!(&*current, snapbox::Data::read_from(&page, None).raw());
+    for page in PAGES_WITH_SUMMARIES {
+        assert_page(page, &block, |found| {
+            let golden = repository().join(format!("tests/plans/golden/{}.txt", &found[2]));
+            // Simulated hosts have no SSH user, and the golden files have no dates.
+            let summary = fs::read_to_string(golden).unwrap();
+            let summary = summary.replace("(fake ", "(ssh root@").replace("(date)", "2028-01-04");
+            format!("{}{summary}```", &found[1])
+        });
+    }
+}
+
+fn repository() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
+
+/// Asserts that each of these `parts` of a page is `current`. `SNAPSHOTS=overwrite` updates it.
+fn assert_page(page: &str, parts: &Regex, current: impl Fn(&Captures<'_>) -> String) {
+    let path = repository().join(page);
+    let text = fs::read_to_string(&path).unwrap();
+    assert!(parts.is_match(&text), "{page} has no {parts}");
+    let expected = parts.replace_all(&text, current);
+    snapbox::assert_data_eq!(&*expected, snapbox::Data::read_from(&path, None).raw());
 }

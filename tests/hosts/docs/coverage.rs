@@ -107,7 +107,7 @@ fn validate(module: &str, blocks: &[Block]) -> String {
     // The reader's first plan with a version adds it to the lock file.
     let archive = |version| format!("{}  etcd-v{version}-linux-amd64.tar.gz\n", "0".repeat(64));
     let mut lock = ["3.5.36", "3.6.17", "3.7.4"].map(archive).concat();
-    for version in ["1.33.4", "1.34.3"] {
+    for version in ["1.33.4", "1.34.3", "1.36.8", "1.37.3"] {
         for binary in ["kubeadm", "kubectl", "kubelet"] {
             lock += &format!("{}  kubernetes-v{version}-linux-amd64/{binary}\n", "0".repeat(64));
         }

@@ -126,13 +126,13 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     install_kubectl(&reader);
     let balancer = Balancer::before(&["h4", "h5"]);
     init_for_prepared_nodes(&mut reader, |reader| {
-        reader.step("kubernetes.md#create-a-cluster-with-external-etcd")
+        reader.step("kubernetes.md#create-a-cluster-with-dedicated-etcd-hosts")
     });
     reader.configure("kubernetes", &format!("{}\n{inputs}", lab_inputs()));
     tolerate_cgroup_v1(&reader);
     // On a busy machine, a node can miss the deadline of the report that ends the apply.
     reader.run("export QUORATE_TIMEOUT_SCALE=10");
-    let created = reader.follow("kubernetes.md#create-a-cluster-with-external-etcd");
+    let created = reader.follow("kubernetes.md#create-a-cluster-with-dedicated-etcd-hosts");
     reader.run("export QUORATE_TIMEOUT_SCALE=1");
     assert_contains(&created, "a CA key and the Kubernetes keys");
     assert_contains(&created, "To use kubectl, run: quorate kubernetes kubeconfig");

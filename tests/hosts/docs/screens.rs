@@ -80,12 +80,12 @@ impl Session {
         assert_contains(ending(&apply), "3 of 3 voting members healthy");
     }
 
-    /// The README shows the summary of an offline plan without its assumptions, which come first.
+    /// The page shows the summary of an offline plan without its assumptions, which come first.
     fn review_pull_request(&mut self) {
         let plans = self.reader.run("quorate init && quorate plan -offline");
         let fields = summary(&plans).split("\n\n").next().unwrap();
         let cluster = fields.find("\netcd  ").unwrap();
-        self.shows("../README.md", "review", &fields[cluster + 1..]);
+        self.shows("reference/offline-plans.md", "review", &fields[cluster + 1..]);
     }
 
     fn rotate_the_ca(&mut self) {

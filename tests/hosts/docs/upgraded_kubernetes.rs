@@ -11,7 +11,7 @@ use super::running_apply::Apply;
 use super::shared_cluster::{Layout, SharedCluster};
 use crate::{judge, lab};
 
-const UPGRADE: &str = "upgrade-kubernetes.md#upgrade-a-cluster";
+const UPGRADE: &str = "upgrade-kubernetes.md#upgrade-in-one-step";
 const KEEP_SNAPSHOT: &str = "upgrade-kubernetes.md#keep-the-snapshot";
 const REBUILD: &str = "upgrade-kubernetes.md#rebuild-with-the-old-version";
 
@@ -195,7 +195,7 @@ fn budget_delays_the_rest_of_the_upgrade(cluster: &mut SharedCluster) {
 fn cluster_is_rebuilt_with_the_old_version(cluster: &mut SharedCluster) {
     let old_version = lab::kubernetes_before_upgrade();
     cluster.reader.step(REBUILD);
-    cluster.workspace.edit("\"1.33.4\"", &format!("{old_version:?}"));
+    cluster.workspace.edit("\"1.36.8\"", &format!("{old_version:?}"));
     let refused = cluster.reader.run_expecting("quorate plan", 1);
     assert_contains(&refused, "Kubernetes cannot be downgraded");
 
@@ -214,7 +214,7 @@ fn cluster_is_rebuilt_with_the_old_version(cluster: &mut SharedCluster) {
 
 fn one_edit_and_one_apply_upgrade_everything(cluster: &mut SharedCluster) {
     cluster.reader.step(UPGRADE);
-    cluster.workspace.edit("\"1.34.3\"", &format!("{:?}", new_version()));
+    cluster.workspace.edit("\"1.37.3\"", &format!("{:?}", new_version()));
     let watch = judge::Watch::begin();
     let output = cluster.reader.follow(UPGRADE);
     let gaps = watch.end();
