@@ -150,7 +150,7 @@ pub fn steps_without_state(
     lines
 }
 
-/// `etcd cluster cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
+/// `etcd cdf8: 3 of 3 voting members healthy, tolerates 1 failure.`
 pub fn condition(cluster: &ClusterStatus) -> Help {
     let Some(id) = &cluster.id else { return help!("No etcd member responds.") };
     let voters = cluster.voters();
@@ -184,7 +184,7 @@ pub fn condition(cluster: &ClusterStatus) -> Help {
     let after_reboot = after_reboot(cluster);
     let health = health(cluster.healthy(), voters);
     let id = clean(id);
-    help!("etcd cluster {id}: {health}.{after_reboot}{}", problem)
+    help!("etcd {id}: {health}.{after_reboot}{}", problem)
 }
 
 /// Returns a line with the fault tolerance that a reboot would leave, if that is lower.
@@ -340,7 +340,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             conditions(&[cluster, removed.clone()]),
             [
                 "Not responding, and listed by no cluster that responds: c.",
-                "etcd cluster cdf8: 2 of 2 voting members healthy, tolerates no failures."
+                "etcd cdf8: 2 of 2 voting members healthy, tolerates no failures."
             ]
             .map(Help::from)
         );
@@ -377,7 +377,7 @@ Certificates have expired. \"quorate plan\" shows how to renew them.
             ],
             ..ClusterStatus::default()
         };
-        let healthy = "etcd cluster cdf8: 2 of 3 voting members healthy, tolerates no failures.";
+        let healthy = "etcd cdf8: 2 of 3 voting members healthy, tolerates no failures.";
         assert_eq!(condition(&cluster).plain(), healthy);
         let shown = |cluster: &ClusterStatus| {
             let mut out = Vec::new();

@@ -15,7 +15,7 @@ const STAND_INS: [(&str, &str); 14] = [
     (r"(?s)Add correct host key in .*?message\.", "Add correct host key in (file)."),
     (r"(?m)^.*: Still .*\n", ""),
     (r"\d+ objects are skipped", "(number) objects are skipped"),
-    (r"etcd cluster [0-9a-f]+:", "etcd cluster (id):"),
+    (r"etcd [0-9a-f]+:", "etcd (id):"),
     (r"after (\d+m)?\d+s", "after (time)"),
     (r"(?m) Took .*s\.$", ""),
     (r"\b[0-9a-f]{64}\b", "(sha256)"),
