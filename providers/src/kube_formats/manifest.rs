@@ -64,6 +64,27 @@ impl Object {
         let containers = lists.filter_map(Json::as_array).flatten();
         containers.filter_map(|container| container["image"].as_str())
     }
+
+    /// Returns what it grants, if it is a RoleBinding or a ClusterRoleBinding.
+    pub fn role_binding(&self) -> Option<RoleBinding> {
+        let named = |reference: &Json| {
+            let field = |name| reference[name].as_str().unwrap_or("?");
+            match reference["namespace"].as_str() {
+                Some(namespace) => format!("{} {namespace}/{}", field("kind"), field("name")),
+                None => format!("{} {}", field("kind"), field("name")),
+            }
+        };
+        let subjects = self.document.get("subjects")?.as_array()?.iter().map(named).collect();
+        Some(RoleBinding { role: named(self.document.get("roleRef")?), subjects })
+    }
+}
+
+/// A role, and who gets it.
+pub struct RoleBinding {
+    /// `ClusterRole cluster-admin`
+    pub role: String,
+    /// Each like `User system:anonymous`.
+    pub subjects: Vec<String>,
 }
 
 /// Returns the objects of a manifest, in its order.

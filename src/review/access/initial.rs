@@ -84,6 +84,9 @@ fn heredoc(hcl: &str) -> String {
 fn is_hardening_flag(flag: &str, value: &str) -> bool {
     match flag {
         "profiling" => value == "false",
+        "audit-log-maxage" => value == "30",
+        "audit-log-maxbackup" => value == "10",
+        "audit-log-maxsize" => value == "100",
         "tls-cipher-suites" => are_strong_cipher_suites(value),
         "audit-log-path" => value.starts_with("/var/log/") && !value.contains(".."),
         // Any other content of that file has a line of its own.

@@ -44,7 +44,7 @@ pub fn access(comparison: &Comparison<'_>) -> Option<Access> {
     Some(Access::change(kind, description))
 }
 
-/// Any object can grant rights or run code, so all are named, with their images.
+/// Any object can grant rights or run code, so all are named, with their images and their roles.
 fn of_manifest(comparison: &Comparison<'_>) -> Option<Access> {
     let steps = comparison.object.change.steps().into_iter();
     let objects: Vec<_> = steps.filter_map(manifest::applied_by).collect();
@@ -57,6 +57,9 @@ fn of_manifest(comparison: &Comparison<'_>) -> Option<Access> {
     let images: BTreeSet<&str> = objects.iter().flat_map(|object| object.images()).collect();
     if !images.is_empty() {
         description += &format!(". It runs {}", Vec::from_iter(images).join(", "));
+    }
+    for grant in objects.iter().filter_map(|object| object.role_binding()) {
+        description += &format!(". It binds {} to {}", grant.role, grant.subjects.join(", "));
     }
     Some(Access::change(AccessKind::Kubernetes, description))
 }

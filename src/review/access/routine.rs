@@ -80,11 +80,12 @@ const MEMBER_ATTRIBUTES: &[&str] = &[
     "wait_timeout",
 ];
 
-/// The control plane's flags for capacity, timing and the rotation of logs.
+/// The highest log level of Kubernetes without the details of API requests. From level 8 on, a log
+/// has their bodies, and so Secrets and tokens.
+const MAX_HARMLESS_VERBOSITY: u32 = 5;
+
+/// The control plane's flags for capacity and timing.
 const KUBERNETES_FLAGS: &[&str] = &[
-    "audit-log-maxage",
-    "audit-log-maxbackup",
-    "audit-log-maxsize",
     "default-not-ready-toleration-seconds",
     "default-unreachable-toleration-seconds",
     "etcd-compaction-interval",
@@ -105,7 +106,6 @@ const KUBERNETES_FLAGS: &[&str] = &[
     "shutdown-delay-duration",
     "shutdown-watch-termination-grace-period",
     "terminated-pod-gc-threshold",
-    "v",
     "watch-cache-sizes",
 ];
 
@@ -125,7 +125,6 @@ const KUBELET_FIELDS: &[&str] = &[
     "kubeAPIBurst",
     "kubeAPIQPS",
     "kubeReserved",
-    "logging",
     "maxParallelImagePulls",
     "maxPods",
     "memorySwap",
@@ -156,12 +155,10 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
         return is_routine_for_member(comparison, setting);
     }
     match (comparison.kind(), setting.attribute.as_str()) {
-        (_, "cluster_configuration") => is_routine_cluster_field(&setting.key),
+        (_, "cluster_configuration") => is_routine_cluster_field(setting),
         ("host_kernel", "sysctls") => setting.key.starts_with("fs.inotify."),
         ("container_runtime", "containerd" | "runc" | "cni_plugins") => setting.key == "version",
-        (_, "kubelet_configuration") => {
-            setting.key.split('.').next().is_some_and(|section| KUBELET_FIELDS.contains(&section))
-        }
+        (_, "kubelet_configuration") => is_routine_kubelet_field(setting),
         (
             _,
             "kubernetes_version"
@@ -214,8 +211,32 @@ fn is_private_directory(setting: &Setting) -> bool {
     name.is_some_and(|name| name.contains("etcd"))
 }
 
-fn is_routine_cluster_field(path: &str) -> bool {
-    match path.split('.').collect::<Vec<_>>()[..] {
+fn is_routine_kubelet_field(setting: &Setting) -> bool {
+    match setting.key.split('.').collect::<Vec<_>>()[..] {
+        ["logging", "verbosity"] => logs_no_requests(setting),
+        ["logging", "format" | "flushFrequency"] => true,
+        [section, ..] => KUBELET_FIELDS.contains(&section),
+        [] => false,
+    }
+}
+
+fn logs_no_requests(verbosity: &Setting) -> bool {
+    let level = verbosity.new_text().and_then(|level| level.parse::<u32>().ok());
+    verbosity.new.is_none() || level.is_some_and(|level| level <= MAX_HARMLESS_VERBOSITY)
+}
+
+/// Returns true if a limit of the audit log rises. A lower one deletes evidence, and 0 means none.
+fn keeps_more_audit_logs(limit: &Setting) -> bool {
+    let [old, new] = [limit.old_text(), limit.new_text()].map(|it| it?.parse::<u32>().ok());
+    old.zip(new).is_some_and(|(old, new)| old != 0 && new >= old)
+}
+
+fn is_routine_cluster_field(setting: &Setting) -> bool {
+    match setting.key.split('.').collect::<Vec<_>>()[..] {
+        [_, "extraArgs", "v"] => logs_no_requests(setting),
+        [_, "extraArgs", "audit-log-maxage" | "audit-log-maxbackup" | "audit-log-maxsize"] => {
+            keeps_more_audit_logs(setting)
+        }
         [_, "extraArgs", flag] => KUBERNETES_FLAGS.contains(&flag),
         [_, "extraEnvs", variable] => GO_VARIABLES.contains(&variable),
         ["networking", _] => true,
