@@ -233,7 +233,9 @@ fn membership(
         members.iter().copied().filter(|member| is_removed(member)).collect();
     let joining = members.iter().copied().filter(|member| joins(member));
     let is_rebuilt = |member: &&PlannedObject| {
-        has_member_change(member, MemberChangeKind::Leave) || has_new_address(member)
+        member.change.action() == Action::Replace
+            || has_member_change(member, MemberChangeKind::Leave)
+            || has_new_address(member)
     };
     let (rebuilt, added): (Vec<_>, Vec<_>) = joining.partition(is_rebuilt);
 

@@ -56,6 +56,7 @@ pub fn changes(
     changes.extend(notes(objects));
     changes.extend(membership(objects));
     changes.extend(etcd_certificates(objects));
+    changes.extend(dropped_manifests(objects));
 
     // Without these lines, a plan that changes only undescribed objects would look empty.
     if changes.is_empty() {
@@ -217,6 +218,23 @@ fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
         lines.push((kind, format!("{verb} the {role}{plural} {}", some_of(names))));
     }
     lines
+}
+
+/// Such a change has no step, but nothing repairs those objects afterward.
+fn dropped_manifests(objects: &[&PlannedObject]) -> Option<Described> {
+    // The objects of a cluster that goes need no mention.
+    if objects.iter().any(|object| is_managed_cluster(object) && object.change.after().is_none()) {
+        return None;
+    }
+    let manifests = objects.iter().filter(|object| &*object.addr.block.kind == manifest::KIND);
+    let dropped = manifests.filter(|object| object.change.after().is_none());
+    let names: Vec<String> =
+        dropped.filter_map(|object| manifest::name_of(object.change.before()?)).collect();
+    if names.is_empty() {
+        return None;
+    }
+    let line = format!("Stop applying the manifest {}. Its objects stay", some_of(names));
+    Some((ChangeKind::Reconfigure, line))
 }
 
 /// The first certificate of a node is part of its join.

@@ -618,7 +618,7 @@ fn lost_host_changes(plan: &Plan) -> Vec<String> {
     lines
 }
 
-/// Names each unit that these objects restart or stop, and counts the objects that do neither.
+/// Names each unit that these objects start, restart or stop, and counts the other objects.
 fn changes_outside_clusters(objects: &[&PlannedObject]) -> Vec<String> {
     let mut interruptions = BTreeSet::new();
     let mut counted = Vec::new();
@@ -646,6 +646,7 @@ fn changes_outside_clusters(objects: &[&PlannedObject]) -> Vec<String> {
 fn interruption(op: &Op) -> Option<String> {
     match op {
         Op::Unit { name, verb: UnitVerb::Restart } => Some(format!("Restart {name}")),
+        Op::Unit { name, verb: UnitVerb::Start } => Some(format!("Start {name}")),
         Op::Unit { name, verb: UnitVerb::Stop } => Some(format!("Stop {name}")),
         _ => None,
     }

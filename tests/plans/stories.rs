@@ -152,3 +152,40 @@ fn assert_page(page: &str, parts: &Regex, current: impl Fn(&Captures<'_>) -> Str
     let expected = parts.replace_all(&text, current);
     snapbox::assert_data_eq!(&*expected, snapbox::Data::read_from(&path, None).raw());
 }
+
+#[tokio::test(start_paused = true)]
+async fn logs_that_reveal_more_or_keep_less_and_new_roles_count_as_access() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let kubelet = "{ tlsCipherSuites";
+    let binding = "manifests = { x = yamlencode({ apiVersion = \"rbac.authorization.k8s.io/v1\", \
+        kind = \"ClusterRoleBinding\", metadata = { name = \"x\" }, \
+        roleRef = { kind = \"ClusterRole\", name = \"cluster-admin\" }, \
+        subjects = [{ kind = \"User\", name = \"system:anonymous\" }] }),";
+    for (edit, trace) in [
+        (("audit-log-maxage ", "v = 9\naudit-log-maxage "), Some("extraArgs.v")),
+        (("audit-log-maxage ", "v = 4\naudit-log-maxage "), None),
+        ((kubelet, "{ logging = { verbosity = 9 }, tlsCipherSuites"), Some("verbosity")),
+        ((kubelet, "{ logging = { verbosity = 2 }, tlsCipherSuites"), None),
+        (("maxbackup = 10", "maxbackup = 1"), Some("audit-log-maxbackup")),
+        (("maxbackup = 10", "maxbackup = 20"), None),
+        (("manifests          = {", binding), Some("cluster-admin to User system:anonymous")),
+    ] {
+        let access = cluster.summary(&hcl(&[edit])).await["access"].to_string();
+        match trace {
+            Some(trace) => assert!(access.contains(trace), "{edit:?}: {access}"),
+            None => assert_eq!(access, "[]", "{edit:?}"),
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn moved_data_and_a_dropped_manifest_are_named() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    for (edit, change) in [
+        (("/var/lib/quorate-etcd", "/var/lib/other-etcd"), "Replace cp0 (10.0.0.6): it rejoins"),
+        (("{ cni = local.flannel }", "{}"), "Stop applying the manifest cni"),
+    ] {
+        let text = summary(&cluster, &[edit]).await;
+        assert!(text.contains(change), "{text}");
+    }
+}
