@@ -102,6 +102,8 @@ fn versions(cluster: &Kubernetes, node: &ReportedNode) -> String {
         (Some(api_server), Some(kubelet)) if api_server != kubelet => {
             format!("{api_server} (kubelet {kubelet})")
         }
+        // During an upgrade, its API server may well have had another one.
+        (None, Some(kubelet)) if node.is_control_plane => format!("unknown (kubelet {kubelet})"),
         _ => version(cluster, node).unwrap_or_default().to_owned(),
     };
     match node.emulating() {

@@ -165,7 +165,10 @@ fn remediation(requirement: &StartRequirement) -> Help {
              Quorate installs what is declared in `files`."
         ),
         KubeletStarts(_) => {
-            help!("Correct that, and confirm it with `systemctl restart kubelet`.")
+            help!(
+                "Correct that, and confirm it with `systemctl restart kubelet`. If Quorate manages \
+                 the node, an apply writes a missing or empty configuration file again."
+            )
         }
         RuntimeRuns | RuntimeStarts => {
             help!("Repair the container runtime, and restart it. That leaves the pods running.")

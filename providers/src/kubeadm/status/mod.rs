@@ -8,7 +8,7 @@ mod outage;
 mod outdated_proxies;
 mod removed_nodes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::provider::Registry;
@@ -308,9 +308,17 @@ impl Kubernetes {
         let certificates = self.nodes.iter().flat_map(ReportedNode::certificates);
         let api_servers = control_planes().count();
         let objects = self.objects();
+        // A Node object stays ready for most of a minute after its kubelet or its machine has died.
+        let doubted = self.nodes.iter().filter(|node| {
+            let is_silent = node.is_control_plane && node.state() == NodeState::Lost;
+            is_silent || node.failure(NodePart::Kubelet).is_some()
+        });
+        let doubted: BTreeSet<&String> =
+            doubted.filter_map(|node| Some(&self.object_of(node)?.name)).collect();
+        let reported = objects.iter().filter(|object| object.readiness == PartReadiness::Ready);
         let nodes = NodeCounts {
             total: objects.len() + self.unregistered().len(),
-            ready: objects.iter().filter(|object| object.readiness == PartReadiness::Ready).count(),
+            ready: reported.filter(|object| !doubted.contains(&object.name)).count(),
             lacks_cni: self.lacks_cni(),
         };
         ControlPlaneCondition {
