@@ -107,7 +107,8 @@ fn lost_endpoint(cluster: &ServingCluster) {
         Fault::inject(hosts, &format!("ip rule add {rule}"), &format!("ip rule del {rule}"));
     let cause = "the endpoint https://10.77.0.1:6443 does not answer";
     expect_outage(cluster, cause);
-    expect_without_state("root@10.77.0.16", 3, cause);
+    // One worker cannot tell an outage from a fault of its own network.
+    expect_without_state("root@10.77.0.16", 2, "6443 does not answer from worker0");
     drop(fault);
     expect_recovery(cluster);
 }
