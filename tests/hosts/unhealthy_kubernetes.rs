@@ -165,7 +165,8 @@ fn five_hundred_nodes(cluster: &ServingCluster) {
     let delete = format!("{kubectl} delete --raw '/api/v1/nodes?labelSelector=fake'");
     let fault = Fault::inject(&["h4"], &create, &delete);
     let run = status_once(cluster, |text| text.contains("4 of 500 nodes ready")).expect_exit(2);
-    assert!(run.out.lines().count() + run.err.lines().count() <= 50, "{}{}", run.out, run.err);
+    // Two of its findings are about the lab's releases, which are out of support.
+    assert!(run.out.lines().count() + run.err.lines().count() <= 70, "{}{}", run.out, run.err);
     drop(fault);
     expect_recovery(cluster);
 }
