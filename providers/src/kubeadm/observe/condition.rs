@@ -22,7 +22,7 @@ record! {
         cgroup_driver: Option<String>,
         expire_at: Option<i64>,
         listeners: BTreeMap<String, String>,
-emulating: Option<BTreeMap<String, String>>,
+        emulating: Option<BTreeMap<String, String>>,
     }
 }
 
@@ -87,14 +87,14 @@ impl NodeCondition {
 }
 
 record! {
-    /// What a refresh has found out about an upgrade.  `NodeVersions` describes the fields.
+    /// What a refresh has found out about an upgrade. `NodeVersions` describes the fields.
     pub(crate) struct UpgradeProgress {
         config_map: Option<String>,
         addons: Option<String>,
         is_unfinished: bool,
         is_kubelet_unfinished: bool,
-committed_to: Option<String>,
-unemulated: Option<String>,
+        committed_to: Option<String>,
+        unemulated: Option<String>,
     }
 }
 

@@ -2,15 +2,18 @@
 
 use std::time::Duration;
 
-use quorate_engine::world::{Ending, ProcessOf, Query, Runs};
+use quorate_engine::world::{EndedRun, Ending, ProcessOf, Query, Runs};
 
 use super::{PartReadiness, PartVerdict, UNTIL_REPORTS_ARE_CURRENT};
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubelet::failure_log::quotes;
 
-/// A process that is older has got past whatever ended the last run.
-const UNTIL_FAILURE_RECURS: Duration = Duration::from_secs(300);
+/// A process that is older has got past the error that ended the last run. The slowest of these
+/// errors is that of an API server without etcd, after about 30 seconds.
+const UNTIL_ERROR_RECURS: Duration = Duration::from_secs(60);
+/// The same for a kill, which may take a load that has yet to build up.
+const UNTIL_KILL_RECURS: Duration = Duration::from_secs(300);
 /// The seconds by which a process's start, as derived from its age, can be off.
 const START_TOLERANCE: i64 = 3;
 
@@ -45,11 +48,7 @@ pub(crate) fn facts(runs: &Runs) -> Vec<String> {
     if matches!(&*runs.unit_state, "inactive" | "failed") {
         facts.push(format!("{KUBELET} is {}", runs.unit_state));
     }
-    let has_recovered = runs.process.is_some_and(|process| process.age > UNTIL_FAILURE_RECURS);
-    if let Some(last) = &runs.last
-        && last.ending != Ending::Clean
-        && !has_recovered
-    {
+    if let Some(last) = unresolved_failure(runs) {
         let ending = format!("Its last run {}", quotes::of_ending(&last.ending));
         facts.push(match (&last.ending, quotes::of_kubernetes(&last.log)) {
             (Ending::Status(_), Some(error)) => format!("{ending}: {error}"),
@@ -59,6 +58,22 @@ pub(crate) fn facts(runs: &Runs) -> Vec<String> {
     facts.extend(runs.kubelet_line.as_deref().map(quotes::of_kubelet));
     facts.extend(quotes::of_kubernetes(&runs.log).map(|error| format!("It logged: {error}")));
     facts
+}
+
+/// Returns the last run if it has failed, and the running process may yet fail in the same way. An
+/// error that the operator has repaired would distract from a new fault.
+fn unresolved_failure(runs: &Runs) -> Option<&EndedRun> {
+    let last = runs.last.as_ref()?;
+    let until_it_recurs = match last.ending {
+        Ending::Clean => return None,
+        Ending::Status(_) => UNTIL_ERROR_RECURS,
+        _ => UNTIL_KILL_RECURS,
+    };
+    match runs.process {
+        Some(process) if process.stall.is_some() => None,
+        Some(process) if process.age > until_it_recurs => None,
+        _ => Some(last),
+    }
 }
 
 /// Returns true if a process has just started, and the API has no report from after that. The
@@ -78,9 +93,27 @@ pub(crate) fn before(now: i64, ago: Duration) -> i64 {
 
 #[cfg(test)]
 mod tests {
-    use quorate_engine::world::RunningProcess;
+    use quorate_engine::world::{RunningProcess, Stall};
 
     use super::*;
+
+    #[test]
+    fn repaired_error_is_not_quoted_beside_a_new_fault() {
+        let process = |age, stall| Some(RunningProcess { age: Duration::from_secs(age), stall });
+        for (ending, process, is_quoted) in [
+            (Ending::Status(1), None, true),
+            (Ending::Status(1), process(20, None), true),
+            (Ending::Status(1), process(90, None), false),
+            (Ending::Status(1), process(20, Some(Stall::Suspended)), false),
+            (Ending::OutOfMemory, process(90, None), true),
+            (Ending::OutOfMemory, process(400, None), false),
+            (Ending::Clean, None, false),
+        ] {
+            let last = Some(EndedRun { ending, ago: Duration::ZERO, log: Vec::new() });
+            let runs = Runs { process, last, ..Runs::default() };
+            assert_eq!(!facts(&runs).is_empty(), is_quoted, "{runs:?}");
+        }
+    }
 
     #[test]
     fn report_on_the_previous_process_does_not_count() {
