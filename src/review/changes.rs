@@ -15,7 +15,7 @@ use super::access::is_routine;
 use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Baseline, Comparison, text};
-use super::{ca_rotation, folded, grouped};
+use super::{ca_rotation, folded, grouped, outside_change};
 use crate::wording::text::{count, some_of};
 use ChangeKind::*;
 
@@ -140,7 +140,7 @@ fn changes_by_host<'a>(
 }
 
 fn reverts_drift(object: &PlannedObject) -> bool {
-    object.drift.is_some()
+    outside_change(object).is_some()
         && !object.change.steps().is_empty()
         && &*object.addr.block.kind != "etcd_cluster"
 }

@@ -13,7 +13,7 @@ use quorate_engine::value::Value;
 use quorate_providers::kube_formats::fields;
 
 use super::attributes::is_hidden;
-use super::node_changes::has_notes_in_summary;
+use super::node_changes::{has_notes_in_summary, outside_change};
 use super::object_diff::mark;
 use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
@@ -56,7 +56,7 @@ pub fn is_folded(plan: &Plan, object: &PlannedObject) -> bool {
     // A renew-only plan has no configuration, and changes no setting.
     (plan.builtin.contains_key(&object.addr) || plan.options.goal == Goal::RenewOnly)
         && !object.is_unchanged()
-        && !matches!(object.drift, Some(Drift::Changed { .. }))
+        && !matches!(outside_change(object), Some(Drift::Changed { .. }))
 }
 
 /// Returns the rows for all folded objects.

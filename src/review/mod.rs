@@ -42,7 +42,7 @@ pub use control_plane::KubernetesSummary;
 pub use data_loss::lost_in_drains;
 pub use folded::is_folded;
 pub use headline::{counts, counts_done, no_changes_sentence, plan_counts};
-pub use node_changes::{is_kubeadm, kubernetes_changes};
+pub use node_changes::{is_kubeadm, kubernetes_changes, outside_change};
 pub use object_diff::{Object, drift, drift_title, mark, outputs, step_line, title};
 pub use overview::Overview;
 pub use pieces::{Piece, pieces};

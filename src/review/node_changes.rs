@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::kubeadm::CLUSTER;
@@ -24,6 +24,17 @@ pub fn is_kubeadm(object: &PlannedObject) -> bool {
 /// Returns true if the summary lists the notes of an object as changes.
 pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
     is_kubeadm(object) || &*object.addr.block.kind == manifest::KIND
+}
+
+/// Returns the drift that a plan reports as a change outside of Quorate.
+///
+/// A node whose change is resumed differs from the state because of that change. Its notes still
+/// name every setting that is reverted, so an edit by hand is not hidden.
+pub fn outside_change(object: &PlannedObject) -> Option<&Drift> {
+    match &object.drift {
+        Some(Drift::Changed { .. }) if object.is_resumed && is_kubeadm(object) => None,
+        drift => drift.as_ref(),
+    }
 }
 
 /// Describes what a restore does to Kubernetes. It changes no setting.

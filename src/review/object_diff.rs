@@ -12,7 +12,7 @@ use super::row::{Kind, Mark, Row};
 use super::sections::{host_of, is_shown_elsewhere};
 use super::value::{Position, leads};
 use super::value_diff::push_difference;
-use super::{Detail, action, causes, grouped, is_folded};
+use super::{Detail, action, causes, grouped, is_folded, outside_change};
 use crate::wording::text::{clean, count};
 
 /// The rendered parts of one planned object.
@@ -142,7 +142,7 @@ pub fn drift(plan: &Plan, detail: Detail) -> Vec<Row> {
         rows.push(Row::of(Kind::Title, line));
     }
     for object in others {
-        let Some(drift) = &object.drift else { continue };
+        let Some(drift) = outside_change(object) else { continue };
         if rows.last().is_none_or(|row| row.kind != Kind::Title) {
             rows.push(Row::gap());
         }

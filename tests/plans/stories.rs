@@ -6,6 +6,7 @@ use std::path::Path;
 use quorate::view::notice::Origin;
 use quorate::view::{ViewOptions, html, markdown};
 use quorate_engine::scope::Goal;
+use quorate_transport::fake::HostFault;
 use regex::{Captures, Regex};
 
 use crate::golden;
@@ -86,6 +87,21 @@ async fn upgrade_says_in_every_view_that_it_cannot_be_undone() {
     let completion = summary(&cluster, &[NEXT_MINOR]).await;
     assert!(completion.ends_with("cannot be undone.\n"), "{completion}");
     assert!(!completion.contains("emulated_version"), "{completion}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_change_of_a_node_is_no_change_outside_of_quorate() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let soaking = hcl(&[SOAK]);
+    // By that step, cp0 has the first manifests of the new release.
+    cluster.fakes[0].fault(21, HostFault::Drop);
+    Box::pin(cluster.run(&soaking, Goal::Converge, NOW, true)).await;
+
+    let objects = cluster.planned(&soaking).await.objects;
+    let plan = cluster.plan(&soaking, Goal::Converge, NOW).await;
+    assert!(objects.iter().any(|object| object.drift.is_some()), "{plan}");
+    assert!(!plan.contains("outside of Quorate"), "{plan}");
+    assert!(plan.lines().count() <= 30, "{plan}");
 }
 
 #[tokio::test(start_paused = true)]

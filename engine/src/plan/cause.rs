@@ -234,13 +234,8 @@ resource "terraform_data" "b" { input = "b" }
     fn updated(addr: &str, attrs: &[&str], drift: Option<Drift>) -> PlannedObject {
         let value = |text: &str| Value::object(attrs.iter().map(|name| (*name, text.into())));
         let planned = Planned::new(value("new"), Vec::new());
-        PlannedObject {
-            addr: addr.parse().unwrap(),
-            change: Change::Update { before: value("old"), planned },
-            drift,
-            moved_from: None,
-            importing: None,
-        }
+        let change = Change::Update { before: value("old"), planned };
+        PlannedObject { drift, ..PlannedObject::new(addr.parse().unwrap(), change) }
     }
 
     fn shown(object: PlannedObject, others: Vec<PlannedObject>) -> Vec<String> {

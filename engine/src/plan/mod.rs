@@ -284,6 +284,9 @@ pub struct PlannedObject {
     pub change: Change,
     /// The difference between the state and the observed object.
     pub drift: Option<Drift>,
+    /// True if an earlier run has begun to update the object, and has not finished. Some or all of
+    /// its drift is then that run's work.
+    pub is_resumed: bool,
     /// The address in the state, if the object has moved.
     pub moved_from: Option<InstanceAddr>,
     /// The import ID, if the object is being imported.
@@ -293,7 +296,14 @@ pub struct PlannedObject {
 impl PlannedObject {
     /// Returns an object without drift that was neither moved nor imported.
     pub fn new(addr: InstanceAddr, change: Change) -> Self {
-        PlannedObject { addr, change, drift: None, moved_from: None, importing: None }
+        PlannedObject {
+            addr,
+            change,
+            drift: None,
+            is_resumed: false,
+            moved_from: None,
+            importing: None,
+        }
     }
 
     /// Returns the attribute `host`, if the object is on a host.

@@ -44,7 +44,7 @@ use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::scope::{Desired, Extent, Goal, HeldBack, PlanOptions, Targeting};
 use crate::state::lost_objects::DecodedHost;
 use crate::state::refactor::Prior;
-use crate::state::{LostHost, State, Stored, StoredOutput, known, reconnected};
+use crate::state::{LostHost, State, Status, Stored, StoredOutput, known, reconnected};
 use crate::value::{Text, Type, Value};
 use crate::world::{Host, WorldError};
 use change::{ManagedChange, create_before_destroy};
@@ -540,8 +540,13 @@ impl Planner<'_> {
         if is_changed {
             self.configured.insert(addr.clone(), configured.raw.clone());
         }
-        let object =
-            PlannedObject { addr: addr.clone(), change, drift, moved_from: None, importing };
+        let is_resumed = self.stored.get(addr).is_some_and(|it| it.status == Status::Updating);
+        let object = PlannedObject {
+            drift,
+            is_resumed,
+            importing,
+            ..PlannedObject::new(addr.clone(), change)
+        };
         let source = Source {
             instance: Some(instance.place),
             depends_on: self.references[instance.place.node].clone(),

@@ -23,7 +23,7 @@ pub fn addr(text: &str) -> InstanceAddr {
 }
 
 pub fn object(name: &str, change: Change) -> PlannedObject {
-    PlannedObject { addr: addr(name), change, drift: None, moved_from: None, importing: None }
+    PlannedObject::new(addr(name), change)
 }
 
 pub fn no_op(name: &str, value: Value) -> PlannedObject {
