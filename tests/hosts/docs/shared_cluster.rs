@@ -179,7 +179,9 @@ impl SharedCluster {
 
     fn deploy(&self) {
         let [.., kubeconfig, deployment] = readme_commands();
-        self.reader.run(&format!("rm -f ~/.kube/config; {kubeconfig}"));
+        self.reader.run(&format!("rm -f ~/.kube/quorate; {kubeconfig}"));
+        // The other pages use kubectl's default file.
+        self.reader.run("cp ~/.kube/quorate ~/.kube/config");
         // The judge would wait for these, and spread the pods itself.
         let dns = "kubectl -n kube-system get pods -l k8s-app=kube-dns -o jsonpath={..nodeName}";
         let placed = self.reader.run(dns);
