@@ -62,7 +62,8 @@ fn setting_that_a_flag_overrides_is_refused(cluster: &ServingCluster) {
     let flags = "/var/lib/kubelet/kubeadm-flags.env";
     lab::on("h6", &format!("cp -p {flags} /root/flags; sed -i 's/=\"/&--max-pods=90 /' {flags}"));
     cluster.set("kubelet_configuration", "{ maxPods = 70 }");
-    expect(cluster, &["plan"], 1, &["worker0", "--max-pods overrides maxPods"]);
+    let causes = ["Worker is left out", "worker0", "--max-pods overrides maxPods"];
+    expect(cluster, &["plan"], 3, &causes);
     cluster.reset_configuration();
     lab::on("h6", &format!("mv /root/flags {flags}"));
 }
