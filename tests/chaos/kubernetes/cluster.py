@@ -1,4 +1,4 @@
-"""The README's cluster, with its load balancer, its CNI and the lab's workload."""
+"""The README's cluster, with its load balancer and the lab's workload."""
 import time
 
 import lab
@@ -34,7 +34,7 @@ class KubernetesCluster(Cluster):
         self.workspace.clear()
         self._init()
         self.run_or_fail(["apply"])
-        lab.run_script("machines", "deploy", self.configuration.hosts[0], timeout=900)
+        lab.run_script("workload", "deploy", self.configuration.hosts[0], timeout=900)
         self._remember_id()
         self.id_at_last_rewrite = self.id
         self.workload = ApiClients(self.serving_id, max_seconds)
