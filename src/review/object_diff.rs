@@ -1,7 +1,7 @@
 //! Renders one object of a plan: its action, reasons, diff and steps.
 
 use quorate_engine::addr::{InstanceAddr, Mode};
-use quorate_engine::plan::{Action, Change, Drift, Plan, PlannedObject, ReplaceOrder};
+use quorate_engine::plan::{Action, Cause, Change, Drift, Plan, PlannedObject, ReplaceOrder};
 use quorate_engine::provider::Rollback;
 use quorate_engine::world::Step;
 
@@ -30,10 +30,12 @@ impl<'p> Object<'p> {
     /// Collects the parts to show for an object.
     pub fn new(plan: &Plan, object: &'p PlannedObject, detail: Detail) -> Object<'p> {
         let kind = &object.addr.block.kind;
-        let causes = plan.causes.get(&object.addr).map(|causes| causes::lines(kind, causes));
+        let mut causes = plan.causes.get(&object.addr).cloned().unwrap_or_default();
+        causes.retain(|(cause, _)| *cause != Cause::Drift || outside_change(object).is_some());
         let certificate = object.change.after().map(|after| planned_certificate(kind, after));
         let mut reasons = action::reasons(object);
-        reasons.extend([causes, certificate].into_iter().flatten().flatten());
+        reasons.extend(causes::lines(kind, &causes));
+        reasons.extend(certificate.into_iter().flatten());
         let attributes = changed(object, plan.options.goal, detail);
         Object { planned: object, reasons, attributes, detail }
     }

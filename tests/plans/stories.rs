@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
+use quorate::review::Detail;
 use quorate::view::notice::Origin;
-use quorate::view::{ViewOptions, html, markdown};
+use quorate::view::{ViewOptions, html, markdown, plan};
 use quorate_engine::scope::Goal;
 use quorate_transport::fake::HostFault;
 use regex::{Captures, Regex};
@@ -97,11 +98,16 @@ async fn interrupted_change_of_a_node_is_no_change_outside_of_quorate() {
     cluster.fakes[0].fault(21, HostFault::Drop);
     Box::pin(cluster.run(&soaking, Goal::Converge, NOW, true)).await;
 
-    let objects = cluster.planned(&soaking).await.objects;
-    let plan = cluster.plan(&soaking, Goal::Converge, NOW).await;
-    assert!(objects.iter().any(|object| object.drift.is_some()), "{plan}");
-    assert!(!plan.contains("outside of Quorate"), "{plan}");
-    assert!(plan.lines().count() <= 30, "{plan}");
+    let planned = cluster.planned(&soaking).await;
+    let brief = cluster.plan(&soaking, Goal::Converge, NOW).await;
+    assert!(planned.objects.iter().any(|object| object.drift.is_some()), "{brief}");
+    assert!(!brief.contains("outside of Quorate"), "{brief}");
+    assert!(brief.lines().count() <= 30, "{brief}");
+
+    let mut verbose = Vec::new();
+    plan::render(&planned, ViewOptions::new(false, 80).with(Detail::Full), &mut verbose).unwrap();
+    let verbose = String::from_utf8(verbose).unwrap();
+    assert!(!verbose.contains("outside of Quorate"), "{verbose}");
 }
 
 #[tokio::test(start_paused = true)]
