@@ -193,17 +193,21 @@ impl Review<'_> {
 
     fn kubernetes_release(&mut self) {
         let upgrade = self.actions().find_map(|(index, action)| match action {
-            MachineAction::Upgrade { programs, from, to } => {
-                Some((index, programs.len() > 1, minor_of(from) != minor_of(to)))
+            MachineAction::Upgrade { programs, from, to, has_begun } => {
+                Some((index, *has_begun, programs.len() > 1, minor_of(from) != minor_of(to)))
             }
             _ => None,
         });
-        let Some((index, has_components, is_new_minor)) = upgrade else {
+        let Some((index, has_begun, has_components, is_new_minor)) = upgrade else {
             self.verdicts.has_proven_change |= self.changes_kubernetes_release();
             return;
         };
         let why = "Kubernetes cannot be downgraded. You would have to reinstall all nodes and \
                    restore a snapshot, which loses every later change.";
+        // The point of no return lies in an earlier run, and emulation would come too late.
+        if has_begun {
+            return self.verdicts.forbid(None, &format!("the upgrade has begun, and {why}"));
+        }
         self.verdicts.forbid(Some(index), why);
         let clusters = self.plan.objects.iter().filter(|it| *it.addr.block.kind == *CLUSTER);
         let mut recorded = clusters.filter_map(previous);

@@ -91,6 +91,19 @@ async fn upgrade_says_in_every_view_that_it_cannot_be_undone() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn interrupted_upgrade_offers_no_way_back_and_blames_nobody_else() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let upgraded = hcl(&[NEXT_MINOR]);
+    // By that step of cp2, the other nodes have the components of the new release.
+    cluster.fakes[2].fault(30, HostFault::Drop);
+    Box::pin(cluster.run(&upgraded, Goal::Converge, NOW, true)).await;
+
+    let plan = cluster.plan(&upgraded, Goal::Converge, NOW).await;
+    assert!(!plan.contains("outside of Quorate"), "{plan}");
+    golden("story-upgrade-resumed", &summary(&cluster, &[NEXT_MINOR]).await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn interrupted_change_of_a_node_is_no_change_outside_of_quorate() {
     let cluster = SimulatedCluster::of_readme(&[]).await;
     let soaking = hcl(&[SOAK]);

@@ -284,8 +284,8 @@ pub struct PlannedObject {
     pub change: Change,
     /// The difference between the state and the observed object.
     pub drift: Option<Drift>,
-    /// True if an earlier run has begun to update the object, and has not finished. Some or all of
-    /// its drift is then that run's work.
+    /// True if an earlier run has begun to update the object or to upgrade its cluster, and has not
+    /// finished. Some or all of its drift is then that run's work.
     pub is_resumed: bool,
     /// The address in the state, if the object has moved.
     pub moved_from: Option<InstanceAddr>,

@@ -1,4 +1,5 @@
-//! Handles machines whose connection settings changed and machines that no longer exist.
+//! Handles machines whose connection settings changed, that no longer exist, or whose upgrade
+//! resumes.
 
 use std::collections::BTreeSet;
 
@@ -6,8 +7,9 @@ use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::advice::{Argument, Quorate, help};
 use crate::diag::{Diagnostic, Diagnostics};
-use crate::plan::Change;
 use crate::plan::path_conflicts::removes_file;
+use crate::plan::{Change, Plan};
+use crate::provider::machines::MachineAction;
 use crate::provider::{DestroyRequest, Planned, Resource};
 use crate::scope::Goal;
 use crate::state::{Origin, State};
@@ -48,6 +50,20 @@ pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
                     systemd-machine-id-setup` and reboot that host while all other members are \
                     healthy. If they really are one machine, give both the same `name`.";
         diagnostics.push(Diagnostic::error("Duplicate machine ID", detail).help(help));
+    }
+}
+
+/// Marks the nodes whose upgrade an earlier run has begun. That run has changed their components in
+/// the job of their cluster, so the state does not list them as unfinished.
+pub(super) fn mark_resumed_upgrades(plan: &mut Plan) {
+    let mut nodes = BTreeSet::new();
+    for turn in &plan.disruptions {
+        if let MachineAction::Upgrade { has_begun: true, .. } = turn.action {
+            nodes.extend(&turn.objects);
+        }
+    }
+    for object in plan.objects.iter_mut().filter(|object| nodes.contains(&object.addr)) {
+        object.is_resumed = true;
     }
 }
 

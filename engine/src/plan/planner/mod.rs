@@ -433,6 +433,7 @@ impl<'a> Planner<'a> {
             schedule = super::schedule(&planning, config_graph, &inputs.config, recorded).ok();
         }
         super::timeline::record(&mut planning.plan, machines.disruptions, schedule.as_ref());
+        machines::mark_resumed_upgrades(&mut planning.plan);
         let scope = Scope {
             inputs,
             config_graph,

@@ -44,6 +44,8 @@ pub enum MachineAction {
         from: String,
         /// The version that they get.
         to: String,
+        /// True if the control plane has taken a step toward that version before this plan.
+        has_begun: bool,
     },
     /// Its control plane components enter the soak period of an upgrade, or are rolled back.
     SwitchRelease(ReleaseSwitch),

@@ -66,6 +66,7 @@ impl Replaced {
                 programs: vec![KUBELET.to_owned()],
                 from: from.clone(),
                 to: to.clone(),
+                has_begun: false,
             },
             None => MachineAction::Restart(self.programs.clone()),
         }

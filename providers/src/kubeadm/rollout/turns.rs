@@ -64,7 +64,7 @@ impl KubernetesRollout {
             MachineAction::Restart(programs) => {
                 (false, programs.iter().any(|program| program == API_SERVER))
             }
-            MachineAction::Upgrade { programs, from, to } => {
+            MachineAction::Upgrade { programs, from, to, .. } => {
                 let has = |name: &str| programs.iter().any(|program| program == name);
                 // A kubelet must not take over the pods of another minor version.
                 // (kubernetes.io: "Version Skew Policy")

@@ -97,11 +97,13 @@ impl UpgradingNode<'_> {
         programs: &[&str],
         from: &str,
         is_resumed: bool,
+        has_begun: bool,
     ) -> NodeTurn {
         let action = MachineAction::Upgrade {
             programs: programs.iter().map(|name| (*name).to_owned()).collect(),
             from: from.to_owned(),
             to: self.upgrade.to.clone(),
+            has_begun,
         };
         let mut turn = rollout.turn(self.machine, action, NodeAttempt::resumed_if(is_resumed));
         turn.disruption.objects.push(self.addr.clone());
@@ -151,11 +153,10 @@ impl<'a> RolloutPlanner<'a> {
         };
         let mut before: Vec<Step> =
             nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
-        before.extend(self.upgrade_components(rollout, &nodes, first_job));
+        before.extend(self.upgrade_components(rollout, &nodes, first_job, has_begun));
         for node in &nodes {
             self.request_survey(rollout, node.machine);
-            let is_staged = node.machine.is_control_plane || !has_begun;
-            self.upgrade_kubelet(rollout, node, is_staged);
+            self.upgrade_kubelet(rollout, node, has_begun);
         }
         // The last protection of a job is the outermost.
         let protection = Protection { before, advice: Some(advice), ..Protection::default() };
@@ -258,6 +259,7 @@ impl<'a> RolloutPlanner<'a> {
         rollout: &KubernetesRollout,
         nodes: &[UpgradingNode<'_>],
         job: Job,
+        has_begun: bool,
     ) -> Vec<Step> {
         let mut selected: Vec<&UpgradingNode<'_>> =
             nodes.iter().filter(|node| node.has_old_components()).collect();
@@ -283,7 +285,7 @@ impl<'a> RolloutPlanner<'a> {
             let versions = &node.upgrade.versions;
             let Some(from) = &versions.components else { continue };
             let programs = Component::ALL.map(Component::name);
-            let turn = node.turn(rollout, &programs, from, versions.is_unfinished);
+            let turn = node.turn(rollout, &programs, from, versions.is_unfinished, has_begun);
             // kubeadm tells the last node by the images, which a soak period has changed already.
             // It would give kube-proxy a later release than the other API servers behave like.
             let skips_addons = ends_soak && node.addr != last.addr;
@@ -303,7 +305,7 @@ impl<'a> RolloutPlanner<'a> {
         &mut self,
         rollout: &KubernetesRollout,
         node: &UpgradingNode<'_>,
-        is_staged: bool,
+        has_begun: bool,
     ) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
@@ -311,9 +313,11 @@ impl<'a> RolloutPlanner<'a> {
         if !is_behind(Some(from), &node.upgrade.to) {
             return;
         }
-        let turn = node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished);
+        let turn =
+            node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished, has_begun);
         let mut protection =
             Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
+        let is_staged = node.machine.is_control_plane || !has_begun;
         if !is_staged {
             protection.before.splice(..0, node.upgrade.stage());
         }
