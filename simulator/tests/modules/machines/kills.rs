@@ -11,6 +11,8 @@ use tokio::time::sleep;
 use super::{Cluster, NONE, assert_fails, reboot, restart, with_runtime, without};
 use crate::sweep;
 
+const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+
 /// A moment in a run: some time after the hosts have run the steps of a round trip.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kill {
@@ -158,6 +160,24 @@ async fn node_that_stays_after_all_is_uncordoned() {
         cluster.apply(&without(&[])).await.unwrap();
         cluster.assert_undisturbed();
         assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_stays_after_all_is_uncordoned_even_if_it_must_join_again() {
+    for node in ["cp1", "worker0"] {
+        let cluster = Cluster::running().await;
+        // The drain is over by then, and the Node object is deleted last.
+        let has_left = || !cluster.host(node).world().files.contains_key(KUBELET_CONF);
+        let removed = without(&[node]);
+        tokio::select! {
+            biased;
+            () = cluster.until(has_left) => {}
+            _ = cluster.apply(&removed) => panic!("the removal of {node} was not killed"),
+        }
+        assert_eq!(cluster.cordoned(), [node]);
+        cluster.apply(&without(&[])).await.unwrap();
+        assert_eq!(cluster.cordoned(), NONE);
     }
 }
 

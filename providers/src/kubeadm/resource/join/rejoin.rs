@@ -13,8 +13,8 @@ use quorate_engine::world::{Host, Op, Reply, Step, UnitVerb};
 use crate::host::unit;
 use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, ApiRoute};
-use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
+use crate::kubeadm::api::drain::{self, NodeEdit};
 use crate::kubeadm::api::request;
 use crate::kubeadm::api::response::{object_in, why_unusable};
 use crate::kubeadm::spec::paths::KUBELET;
@@ -50,9 +50,17 @@ impl Rejoin<'_> {
         [unit::unit(self.host, KUBELET, UnitVerb::Stop), Step::on(self.via, wait)]
     }
 
+    /// Returns the steps after `kubeadm join`. The Node object may still have the cordon of a
+    /// removal that was interrupted and then reverted.
+    pub fn after(&self) -> Vec<Step> {
+        let mut steps = Vec::from_iter(self.change_taints());
+        steps.push(drain::uncordon(self.via, self.name));
+        steps
+    }
+
     /// Returns the step that gives the Node object the declared taints, if there are or were any. A
     /// kubelet applies its own only to an object that it creates.
-    pub fn after(&self) -> Option<Step> {
+    fn change_taints(&self) -> Option<Step> {
         let added = self.wanted.taints().unwrap_or_default();
         let mut removed = self.recorded.taints().unwrap_or_default();
         removed.retain(|taint| !added.contains(taint));
