@@ -15,7 +15,7 @@ use super::access::is_routine;
 use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Baseline, Comparison, text};
-use super::{ca_rotation, folded, grouped, outside_change};
+use super::{ca_rotation, folded, grouped};
 use crate::wording::text::{count, some_of};
 use ChangeKind::*;
 
@@ -139,8 +139,10 @@ fn changes_by_host<'a>(
     changes
 }
 
+/// The drift of a resumed change is mostly that change, so it is only listed above the summary.
 fn reverts_drift(object: &PlannedObject) -> bool {
-    outside_change(object).is_some()
+    object.drift.is_some()
+        && !object.is_resumed
         && !object.change.steps().is_empty()
         && &*object.addr.block.kind != "etcd_cluster"
 }

@@ -158,6 +158,7 @@ pub fn drift(plan: &Plan, detail: Detail) -> Vec<Row> {
 pub fn drift_title(object: &PlannedObject, drift: &Drift) -> String {
     let happened = match drift {
         Drift::Gone { .. } => "has been deleted",
+        Drift::Changed { .. } if object.is_resumed => "has changed, perhaps in the unfinished run",
         Drift::Changed { .. } => "has changed",
     };
     let host = host_of(object).map(|host| format!(" (on {host})")).unwrap_or_default();
