@@ -287,6 +287,20 @@ async fn change(config: Config, cases: impl IntoIterator<Item = (&'static str, E
 }
 
 #[tokio::test(start_paused = true)]
+async fn renewal_of_a_missing_node_is_refused_for_its_host_and_not_as_a_typo() {
+    let config = Config::initial();
+    let site = Site::running().await;
+    site.power_off(&config.machine("cp0"));
+    let node = r#"module.kubernetes.kubeadm_node.control_plane["cp0"]"#.parse().unwrap();
+    let renewal = PlanOptions { replace: [node].into(), ..PlanOptions::default() };
+
+    let refused = site.bench.attempt(&config.hcl(), renewal, false).await.err().unwrap();
+
+    assert!(refused.contains("Object cannot be replaced now"), "{refused}");
+    assert!(!refused.contains("Object not found"), "{refused}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn kubernetes_is_created_without_any_one_node() {
     let config = Config::initial();
     for off in ["cp0", "cp1", "w0"] {

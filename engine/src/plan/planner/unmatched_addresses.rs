@@ -41,7 +41,8 @@ impl Planner<'_> {
     pub(super) fn check_cli_addresses(&mut self, prior: &Prior<'_>, diagnostics: &mut Diagnostics) {
         for addr in &self.options.replace {
             let Some(object) = self.plan.objects.iter().find(|object| object.addr == *addr) else {
-                diagnostics.push(self.nothing_to_replace(addr));
+                let error = self.unreached(addr).unwrap_or_else(|| self.nothing_to_replace(addr));
+                diagnostics.push(error);
                 continue;
             };
             if matches!(object.change, Change::Delete { .. } | Change::Forget { .. }) {
@@ -72,6 +73,14 @@ impl Planner<'_> {
             }
         }
         self.plan.warnings.extend(self.options.warning());
+    }
+
+    /// Reports a `-replace` address that is right, but that the plan skips for a missing host.
+    fn unreached(&self, addr: &InstanceAddr) -> Option<Diagnostic> {
+        let host = &self.plan.unreached.iter().find(|host| host.objects.contains(addr))?.host;
+        let detail = format!("The plan skips {addr}, because {host} is unreachable or left out.");
+        let help = format!("Repeat the command once {host} works, or leave out that -replace.");
+        Some(Diagnostic::error("Object cannot be replaced now", detail).help(help))
     }
 
     /// Reports a `-replace` address that matches no object, with suggestions.
