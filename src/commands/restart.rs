@@ -81,7 +81,7 @@ pub fn reboot(context: &mut Context, args: &RebootArgs) -> Result<Exit, Stop> {
 fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Result<Exit, Stop> {
     let names = args.names.iter().map(|name| name.as_str().into()).collect();
     let (verb, before) = match &reboot {
-        Some(reboot) => ("Reboot the hosts of", reboot.before.clone()),
+        Some(reboot) => ("Reboot", reboot.before.clone()),
         None => ("Restart", None),
     };
     let request = Request { names, reboot };

@@ -102,7 +102,7 @@ impl Terminal<'_> {
         let (title, rows, caution, loss) = match origin {
             Origin::Snapshot(snapshot) => {
                 let from = self.source.as_ref().map(ToString::to_string).unwrap_or_default();
-                let saved = snapshot.saved.map_or_else(|| "unknown".to_owned(), rfc3339);
+                let saved = snapshot.saved.map_or_else(|| "at an unknown time".to_owned(), rfc3339);
                 let mut rows = vec![
                     format!("Revision {}, saved {saved}", snapshot.revision),
                     format!("SHA-256 {}", snapshot.sha256),
