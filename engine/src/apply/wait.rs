@@ -36,6 +36,8 @@ const UNREACHABLE_TIMEOUT: Duration = Duration::from_secs(3);
 const MEASURE_INTERVAL: Duration = Duration::from_secs(2);
 /// How long polling continues after an interrupt.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
+/// The bytes of a reason that are shown. That is enough for several lines of a log.
+const MAX_REASON_LEN: usize = 4000;
 
 /// The most recent progress of a wait.
 #[derive(Clone)]
@@ -293,20 +295,21 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
         state: &mut WaitState,
     ) -> Result<Option<String>, WaitError> {
         state.is_busy = matches!(status, WaitStatus::Busy(_));
-        // Any reason may quote the log of a process that rejected a secret setting.
-        let secrets = &self.secrets;
+        // Any reason may quote the log of a process that rejected a secret setting. Redaction comes
+        // first, because it would not recognize half of a secret.
+        let shown = |why: &str| shortened(self.secrets.redact(why));
         match status {
             WaitStatus::Met => Ok(None),
             WaitStatus::Failed(why) => {
-                Err(self.not_met(state.begun, &secrets.redact(&why), state.advice.take()))
+                Err(self.not_met(state.begun, &shown(&why), state.advice.take()))
             }
             WaitStatus::Advised(status, advice) => {
                 state.advice = Some(advice);
                 self.reason_of(*status, state)
             }
-            WaitStatus::Pending(why) | WaitStatus::Busy(why) => Ok(Some(secrets.redact(&why))),
+            WaitStatus::Pending(why) | WaitStatus::Busy(why) => Ok(Some(shown(&why))),
             WaitStatus::Failing(why) => {
-                let why = secrets.redact(&why);
+                let why = shown(&why);
                 if state.last_error != why {
                     state.last_error.clone_from(&why);
                     (self.report)(Progress::Failing(why.clone()));
@@ -315,6 +318,16 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             }
         }
     }
+}
+
+/// Cuts a reason to [`MAX_REASON_LEN`]. It may quote a host, which could otherwise push the rest of
+/// the output off the screen.
+fn shortened(mut reason: String) -> String {
+    if reason.len() > MAX_REASON_LEN {
+        reason.truncate(reason.floor_char_boundary(MAX_REASON_LEN));
+        reason.push_str("...");
+    }
+    reason
 }
 
 /// Repeats all queries, and stores the replies in `state`. Log queries are expensive for a host, so
@@ -348,4 +361,18 @@ async fn poll(look: &dyn Look, asks: &[Ask], state: &mut WaitState) -> Result<()
 pub(super) fn title(step: &Step) -> String {
     let host = step.host.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
     format!("The step \"{}\"{host}", step.op)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_long_reason_is_cut_and_never_within_a_character() {
+        let longest = "x".repeat(MAX_REASON_LEN);
+        assert_eq!(shortened(longest.clone()), longest);
+
+        let start = "x".repeat(MAX_REASON_LEN - 1);
+        assert_eq!(shortened(format!("{start}é and more")), format!("{start}..."));
+    }
 }
