@@ -96,7 +96,7 @@ impl UpgradingNode<'_> {
         rollout: &KubernetesRollout,
         programs: &[&str],
         from: &str,
-        is_resumed: bool,
+        attempt: NodeAttempt,
         has_begun: bool,
     ) -> NodeTurn {
         let action = MachineAction::Upgrade {
@@ -105,7 +105,7 @@ impl UpgradingNode<'_> {
             to: self.upgrade.to.clone(),
             has_begun,
         };
-        let mut turn = rollout.turn(self.machine, action, NodeAttempt::resumed_if(is_resumed));
+        let mut turn = rollout.turn(self.machine, action, attempt);
         turn.disruption.objects.push(self.addr.clone());
         turn
     }
@@ -285,7 +285,8 @@ impl<'a> RolloutPlanner<'a> {
             let versions = &node.upgrade.versions;
             let Some(from) = &versions.components else { continue };
             let programs = Component::ALL.map(Component::name);
-            let turn = node.turn(rollout, &programs, from, versions.is_unfinished, has_begun);
+            let attempt = NodeAttempt::resumed_if(versions.is_unfinished);
+            let turn = node.turn(rollout, &programs, from, attempt, has_begun);
             // kubeadm tells the last node by the images, which a soak period has changed already.
             // It would give kube-proxy a later release than the other API servers behave like.
             let skips_addons = ends_soak && node.addr != last.addr;
@@ -313,8 +314,8 @@ impl<'a> RolloutPlanner<'a> {
         if !is_behind(Some(from), &node.upgrade.to) {
             return;
         }
-        let turn =
-            node.turn(rollout, &["kubelet"], from, versions.is_kubelet_unfinished, has_begun);
+        let attempt = NodeAttempt::resumed_if(versions.is_kubelet_unfinished);
+        let turn = node.turn(rollout, &["kubelet"], from, attempt, has_begun);
         let mut protection =
             Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
         let is_staged = node.machine.is_control_plane || !has_begun;
