@@ -293,20 +293,25 @@ impl<'a> RolloutPlanner<'a> {
         let was_control_plane = node.is_control_plane;
         // Nothing counts on its API server any more, so it leaves as a worker does.
         let node = &NodeHost { is_control_plane: false, ..node };
-        let current = || rollout.cluster.nodes.iter().chain(&rollout.joining);
 
         let mut guards = Guards::default();
         let mut finish = Vec::new();
-        let is_host_reused = current().any(|other| other.host.address() == node.host.address());
+        // If the host has returned before its removal ended, the cluster still lists this very
+        // node. No other job then cleans up its host.
+        let staying = rollout.cluster.nodes.iter().filter(|it| !rollout.leaving.contains(&it.name));
+        let mut users = staying.chain(&rollout.joining);
+        let is_host_reused = users.any(|other| other.host.address() == node.host.address());
         if !is_host_reused && !self.runs_static_pod_member(&node.host) {
             finish.push(stop_pods(&node.host));
         }
         if !is_host_reused && was_control_plane {
             finish.extend(self.remove_secret_files(rollout, node));
         }
-        let is_name_reused = current().any(|other| other.name == node.name);
+        // The Node object of a name that the cluster lists is left to the owner of that name.
+        let mut listed = rollout.cluster.nodes.iter().chain(&rollout.joining);
+        let is_name_listed = listed.any(|other| other.name == node.name);
         // A restore stops Kubernetes, and must not wait for it.
-        if !is_name_reused && !self.plan.is_part_of_restore {
+        if !is_name_listed && !self.plan.is_part_of_restore {
             self.request_survey(rollout, node);
             let turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
             guards = turn.guards;

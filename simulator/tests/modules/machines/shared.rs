@@ -1,6 +1,6 @@
 //! The layout that `init` writes: each machine is an etcd member and a node that takes pods.
 
-use quorate_engine::scope::Goal;
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::world::Op;
 use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::restore::{ClusterToRestore, Request};
@@ -163,6 +163,26 @@ async fn lost_machine_is_removed_and_cleaned_up_when_it_returns() {
     cluster.converge(&THREE[1..]).await;
     assert_eq!(cluster.host("cp0").world().text(CA_KEY), None);
     assert!(cluster.simulation.workload(|workload| workload.pods_on("cp0")).is_empty());
+    cluster.assert_kept_serving();
+}
+
+#[tokio::test(start_paused = true)]
+async fn machine_that_returns_during_its_replacement_is_cleaned_up_too() {
+    let cluster = Cluster::shared().await;
+    cluster.simulation.workload(|workload| workload.add_pod("proxy", "cp0", Some("DaemonSet")));
+    let host = cluster.host("cp0");
+    let has_keys = || host.world().files.keys().any(|path| path.contains("encryption"));
+    assert!(has_keys());
+    cluster.power_off("cp0");
+    // The state then has the lost host, but the cluster still lists its node.
+    let extent = Extent::Only(vec!["module.etcd".parse().unwrap()]);
+    let only_etcd = PlanOptions { extent, ..PlanOptions::default() };
+    let (_, outcome) = cluster.bench.attempt(&config(&REPLACED), only_etcd, true).await.unwrap();
+    assert!(outcome.unwrap().is_complete());
+    cluster.power_on("cp0");
+    cluster.converge(&REPLACED).await;
+    assert!(cluster.simulation.workload(|workload| workload.pods_on("cp0")).is_empty());
+    assert!(!has_keys());
     cluster.assert_kept_serving();
 }
 
