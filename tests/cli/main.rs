@@ -22,6 +22,7 @@ mod history;
 mod identity;
 mod import_certificate;
 mod kubernetes_releases;
+mod lost_state;
 mod offline;
 mod releases;
 mod saved;

@@ -180,6 +180,9 @@ pub struct Planned {
     /// involves its cluster, even if there are no such steps now.
     #[serde(skip)]
     pub depends_on_peers: bool,
+    /// True if the only reason for the change is that certificates are about to expire.
+    #[serde(skip)]
+    pub is_due_renewal: bool,
     /// How a member that stays as it is contradicts its configuration. This refuses a plan that
     /// involves the member's cluster, but not one that leaves it alone.
     #[serde(skip)]
@@ -204,6 +207,7 @@ impl Planned {
             warnings: Vec::new(),
             held_back: None,
             depends_on_peers: false,
+            is_due_renewal: false,
             objection: None,
         }
     }
@@ -350,6 +354,23 @@ pub trait Resource: Send + Sync {
     /// Fails if the existing object cannot be imported.
     fn complete_import(&self, seen: Value) -> Result<Value, Refusal> {
         Ok(seen)
+    }
+
+    /// Like [`Resource::import`], for the object that a lost state had for this configuration.
+    /// Returns `None` if a plan takes over an existing object without an import.
+    ///
+    /// # Errors
+    /// Fails if the configuration does not say where the object is.
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        Ok(Some(config.clone()))
+    }
+
+    /// Like [`Resource::complete_import`], for the object of [`Resource::recover`].
+    ///
+    /// # Errors
+    /// Fails if the existing object cannot be imported.
+    fn complete_recovery(&self, seen: Value) -> Result<Value, Refusal> {
+        self.complete_import(seen)
     }
 
     /// Returns a stored object with what its refresh needs from the configuration.

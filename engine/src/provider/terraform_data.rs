@@ -52,6 +52,11 @@ impl Resource for TerraformData {
         Ok(Value::object(nothing.into_iter().chain([("id", Value::from(id))])))
     }
 
+    /// No host has its `id`, so it is created again.
+    fn recover(&self, _: &Value) -> Result<Option<Value>, Refusal> {
+        Ok(None)
+    }
+
     fn look(&self, _: &Value) -> Vec<Ask> {
         Vec::new()
     }

@@ -62,12 +62,31 @@ impl Collector<'_> {
         resource: &dyn Resource,
     ) -> Option<Value> {
         let addr = &instance.addr;
-        let id = self.options.import_id(instance)?;
+        let Some(id) = self.options.import_id(instance) else {
+            return self.recover(addr, configured, resource);
+        };
         let attrs = resource.import(id, &configured.typed).ok()?;
         self.desired.imports.insert(addr.clone(), attrs);
         let seen = self.observed.objects.get(addr)?;
         let imported = ImportedObject::find(id, addr, configured, resource, Some(seen)).ok()?;
         Some(imported.seen)
+    }
+
+    /// Like [`Collector::import`], for an object of a lost state.
+    fn recover(
+        &mut self,
+        addr: &InstanceAddr,
+        configured: &Configured,
+        resource: &dyn Resource,
+    ) -> Option<Value> {
+        let lost_state = self.options.lost_state.as_ref()?;
+        let attrs = lost_state.attrs(addr, configured, resource).ok()??;
+        // An import is looked up only once, so it waits for the wave that knows its location.
+        if !resource.look(&attrs).is_empty() {
+            self.desired.imports.insert(addr.clone(), attrs);
+        }
+        let observed = self.observed.objects.get(addr);
+        Some(lost_state.find(addr, configured, resource, observed).ok()??.seen)
     }
 
     fn data(&mut self, instance: &InstanceAt<'_>, configured: &Configured) -> Value {

@@ -36,9 +36,18 @@ impl ImportedObject {
             None => return Err(not_observed(id, addr).at(configured.places.header)),
         };
         let seen = resource.complete_import(filled(&seen, &attrs)).map_err(refused)?;
+        Ok(ImportedObject::new(id.clone(), seen, configured, resource))
+    }
+
+    /// Returns the import of an object that its type has completed.
+    pub(super) fn new(
+        id: Text,
+        seen: Value,
+        configured: &Configured,
+        resource: &dyn Resource,
+    ) -> ImportedObject {
         let seen = resource.schema().without_write_only(seen);
-        let seen = propagate(resource.schema(), &configured.typed, seen);
-        Ok(ImportedObject { id: id.clone(), seen })
+        ImportedObject { id, seen: propagate(resource.schema(), &configured.typed, seen) }
     }
 
     /// Returns the object for the state. Unknown attributes become null.
@@ -55,7 +64,7 @@ impl ImportedObject {
 }
 
 /// Fills the unknown attributes of `object` with those of `from`.
-fn filled(object: &Value, from: &Value) -> Value {
+pub(super) fn filled(object: &Value, from: &Value) -> Value {
     let attrs = object.entries().into_iter().flatten().map(|(name, value)| {
         let filled = if value.is_wholly_known() { value } else { from.attr(name).unwrap_or(value) };
         (name.clone(), filled.clone())

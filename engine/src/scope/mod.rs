@@ -5,11 +5,13 @@
 pub(crate) mod dependencies;
 mod desired;
 pub(crate) mod import;
+mod lost_state;
 mod options;
 mod targeting;
 
 pub(crate) use desired::Desired;
 pub use desired::configured_values;
 pub(crate) use import::ImportedObject;
+pub use lost_state::LostState;
 pub use options::{Extent, Goal, PlanOptions, Target};
 pub(crate) use targeting::{HeldBack, Targeting};

@@ -6,6 +6,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
+use super::LostState;
 use crate::addr::{AddrError, BlockAddr, ConfigAddr, InstanceAddr, Key, ModuleInstance};
 use crate::advice::{AdvisedCommand, Argument, Quorate, Scope, help};
 use crate::diag::Diagnostic;
@@ -40,6 +41,9 @@ pub struct PlanOptions {
     /// See [`crate::provider::PlanRequest::is_part_of_restore`].
     #[serde(skip)]
     pub is_part_of_restore: bool,
+    /// Set if the plan records what the hosts have in place of a lost state.
+    #[serde(skip)]
+    pub lost_state: Option<LostState>,
 }
 
 /// The part of the configuration that a plan covers.

@@ -929,6 +929,11 @@ impl Step {
         self
     }
 
+    /// Returns true if the step only reads hosts, or computes something on this machine.
+    pub fn is_read_only(&self) -> bool {
+        matches!(self.op, Op::Compute { .. } | Op::Await { retry: None, .. })
+    }
+
     /// True if this step is the planned one with its unknown parts filled in.
     pub fn completes(&self, planned: &Step) -> bool {
         let mut op = self.op.clone();

@@ -12,6 +12,7 @@ mod control_plane;
 mod findings;
 mod flags;
 mod generate_config;
+pub mod lost_state;
 mod member;
 mod mounts;
 pub(super) mod process;

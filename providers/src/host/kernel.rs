@@ -98,6 +98,11 @@ impl Resource for HostKernel {
         Ok(files::unread(config, [&*modules, &*sysctls]))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        let [_modules, sysctls] = Kernel::read(config)?.paths();
+        self.import(&sysctls, config).map(Some)
+    }
+
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(kernel) = Kernel::recorded(attrs) else { return Vec::new() };
         let files = kernel.paths().map(|path| files::ask(&kernel.host, attrs, &path));

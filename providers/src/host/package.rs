@@ -99,6 +99,10 @@ impl Resource for HostPackage {
         Ok(attrs::with(config, [Packages::added(Vec::<String>::new())]))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        self.import(&Packages::read(config)?.names.join(","), config).map(Some)
+    }
+
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(packages) = Packages::recorded(attrs) else { return Vec::new() };
         // `apt-cache` is slow, so only a new object asks for the available versions.

@@ -100,6 +100,10 @@ impl Resource for SystemdService {
         Ok(attrs::with(config, [Unit::was_enabled(true), Unit::was_running(true)]))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        self.import(&Unit::of(config).name().unwrap_or_default(), config).map(Some)
+    }
+
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let unit = Unit::read(attrs).ok().filter(|unit| !unit.host.is_dir());
         unit.map(|unit| ask(&unit.host, &unit.name)).into_iter().collect()

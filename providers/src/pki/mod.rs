@@ -15,8 +15,7 @@ mod signer;
 mod validity;
 
 pub use ca::PkiCa;
-pub(crate) use ca::can_sign;
-pub use ca::has_issued;
+pub use ca::{can_sign, has_issued};
 pub use certificate::PkiCertificate;
 pub(crate) use certificate::authority;
 pub use certificate::sign_client;

@@ -145,6 +145,11 @@ impl Certificate {
         })
     }
 
+    /// Returns the common name of the subject.
+    pub fn common_name(&self) -> Option<String> {
+        self.holder().ok()?.common_name
+    }
+
     /// Returns the identity that the certificate was issued to.
     pub(crate) fn holder(&self) -> Result<Holder, ReadError> {
         let parsed = self.parse()?;

@@ -4,6 +4,7 @@
 //! issuer, the signature nor the dates (`checkCRL` in client/pkg/transport/listener_tls.go).
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, Issuer, KeyIdMethod, KeyPair,
@@ -28,6 +29,19 @@ impl Serial {
         let byte = |pair: &[u8]| pair.iter().fold(0, |high, low| high << 4 | low);
         Some(Serial(digits.rchunks(2).rev().map(byte).collect()))
     }
+}
+
+impl fmt::Display for Serial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+    }
+}
+
+/// Returns the serial numbers in the result of [`encode`], or `None` if `der` is no such list.
+pub fn decode(der: &[u8]) -> Option<BTreeSet<Serial>> {
+    let (_, list) = x509_parser::parse_x509_crl(der).ok()?;
+    let revoked = list.iter_revoked_certificates();
+    revoked.map(|entry| Serial::parse(&entry.raw_serial_as_string())).collect()
 }
 
 /// Returns a list in DER, the only encoding that etcd 3.6 reads. A fixed, public key signs it, so

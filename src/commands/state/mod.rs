@@ -1,6 +1,7 @@
 //! `quorate state`: lists, shows, pulls and pushes the state.
 
 pub mod edit;
+pub mod recover;
 pub mod reseal;
 
 use std::collections::BTreeMap;
@@ -15,6 +16,7 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Overwrite, State, StoreError, Stored, parse, render, stored_text};
 use quorate_engine::value::{Text, Type, Value};
+use recover::RecoverArgs;
 use reseal::ResealArgs;
 
 use crate::args::LockArgs;
@@ -46,6 +48,9 @@ pub enum StateCommand {
     /// Remove resources from the state, without changing the hosts.
     #[command(after_help = "Example:\n  quorate state rm 'etcd_static_pod.member[\"infra0\"]'")]
     Rm(RemoveArgs),
+    /// Get a lost state back from the hosts.
+    #[command(after_help = "Example:\n  quorate state recover")]
+    Recover(RecoverArgs),
     /// Re-encrypt all secrets in the state for the current recipients of the "seal" block, and sign
     /// a remote state with a new key.
     #[command(
@@ -84,6 +89,7 @@ pub fn run(context: &mut Context, command: &StateCommand) -> Result<Exit, Stop> 
         StateCommand::List { addresses, id } => list(context, addresses, id.as_deref()),
         StateCommand::Mv(args) => edit::mv(context, args),
         StateCommand::Rm(args) => edit::rm(context, args),
+        StateCommand::Recover(args) => recover::run(context, args),
         StateCommand::Reseal(args) => reseal::run(context, args),
         StateCommand::Pull => pull(context),
         StateCommand::Push { file, force, lock } => {

@@ -79,6 +79,11 @@ impl Planner<'_> {
             let imported = ImportedObject::find(id, addr, configured, resource, seen)?;
             return self.plan_imported(instance, configured, resource, &imported);
         }
+        if let Some(lost_state) = &self.options.lost_state
+            && let Some(imported) = lost_state.find(addr, configured, resource, seen)?
+        {
+            return self.plan_imported(instance, configured, resource, &imported);
+        }
         if resource.membership().is_some() && self.options.is_in_restore(addr) {
             // The restore removes the member's files before this change runs.
             let request = Request { in_flight: true, ..self.request(instance) };

@@ -8,6 +8,7 @@ mod destruction;
 mod existing_files;
 mod involvement;
 mod lost_hosts;
+mod lost_state;
 mod machine_turns;
 mod machines;
 mod member_data;
@@ -50,6 +51,7 @@ use crate::world::{Host, WorldError};
 use change::{ManagedChange, create_before_destroy};
 use destinations::OccupiedDestination;
 use involvement::Objection;
+use lost_state::AsFound;
 use members::{ClustersByMember, Turns};
 use safety::Scope;
 
@@ -529,9 +531,15 @@ impl Planner<'_> {
             self.skipped.push((addr.clone(), configured.typed.clone()));
             return Ok((self.as_stored(addr, configured, &*resource), false));
         }
-        let ManagedChange { change, drift, request, importing } = self
+        let ManagedChange { mut change, drift, request, importing } = self
             .plan_managed(instance, configured, &*resource)
             .map_err(|diagnostic| diagnostics.error(diagnostic))?;
+        if self.options.lost_state.is_some() {
+            match lost_state::as_found(change) {
+                AsFound::Recorded(without_effect) => change = *without_effect,
+                AsFound::LeftOut(planned) => return Ok((visible(&planned, addr), false)),
+            }
+        }
         if let Some(planned) = change.planned() {
             self.plan.warnings.extend(planned.warnings.iter().cloned());
         }

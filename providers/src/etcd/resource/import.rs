@@ -5,13 +5,14 @@ use std::net::IpAddr;
 use quorate_engine::provider::Refusal;
 use quorate_engine::value::Value;
 
-use crate::etcd::runner::Flags;
 use crate::etcd::runner::stacked::is_stacked;
 use crate::etcd::runner::systemd::Certificates;
+use crate::etcd::runner::{Flags, Runner, RunnerKind, systemd};
 use crate::etcd::spec::flags::host_of;
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::spec::network::{Network, port_of};
 use crate::etcd::topology::probe;
+use crate::kube_formats::pod::TRUSTED_CAS_ANNOTATION;
 use crate::{attrs, import_id};
 
 /// The error for a data directory without a manifest or settings file that identifies the member.
@@ -67,6 +68,19 @@ pub(crate) fn from_flags(seen: &Value, flags: &Flags) -> Result<Value, Refusal> 
         Some(Lifecycle::health_url(flag("listen-metrics-urls").and_then(member::health_url_from))),
     ];
     Ok(attrs::with(found, described.into_iter().flatten().chain(certificates)))
+}
+
+/// Returns the marker of [`member::restarted_for`] in the files of an observed member.
+pub(crate) fn restart_marker(runner: &dyn Runner, seen: &Value) -> Option<String> {
+    let files = runner.startup_files(seen).ok()?;
+    let mut texts = files.iter().filter_map(|file| attrs::text(seen, file.attr));
+    match runner.kind() {
+        RunnerKind::Systemd => texts.find_map(systemd::restart_marker),
+        RunnerKind::Kubelet => {
+            let pod: serde_json::Value = serde_saphyr::from_str(texts.next()?).ok()?;
+            pod["metadata"]["annotations"][TRUSTED_CAS_ANNOTATION].as_str().map(str::to_owned)
+        }
+    }
 }
 
 /// Records the host in a member's peer URL, if the configuration has another one.

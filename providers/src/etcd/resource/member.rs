@@ -182,6 +182,10 @@ impl<R: Runner> Resource for MemberType<R> {
         Ok(files::unread(config, parts.iter().map(|part| part.path.as_str())))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        self.import(&member::name(config)?, config).map(Some)
+    }
+
     fn complete_import(&self, seen: Value) -> Result<Value, Refusal> {
         let runner = self.runner_of(&seen);
         let parts = runner.startup_files(&seen)?;
@@ -193,6 +197,14 @@ impl<R: Runner> Resource for MemberType<R> {
             None => return Err(import::unidentified()),
         };
         import::from_flags(&seen, &flags)
+    }
+
+    /// Keeps the marker of the last restart for a CA or a revocation, without which the member's
+    /// files would seem outdated. An ordinary import drops it, because its configuration may give
+    /// the CAs other names.
+    fn complete_recovery(&self, seen: Value) -> Result<Value, Refusal> {
+        let marker = import::restart_marker(self.runner_of(&seen), &seen);
+        Ok(attrs::with(&self.complete_import(seen)?, [Lifecycle::restarted_for(marker)]))
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {

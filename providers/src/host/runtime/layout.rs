@@ -5,7 +5,8 @@
 pub(super) const SERVICE: &str = "containerd.service";
 /// Its file. systemd prefers this directory to a package's.
 pub(super) const UNIT_PATH: &str = "/usr/local/lib/systemd/system/containerd.service";
-pub(super) const CONFIG_PATH: &str = "/etc/containerd/config.toml";
+/// The configuration of containerd.
+pub const CONFIG_PATH: &str = "/etc/containerd/config.toml";
 /// The file that makes the runtime of a host Quorate's.
 pub const MARKER: &str = "/etc/containerd/managed-by-quorate";
 pub(super) const MARKER_TEXT: &str =

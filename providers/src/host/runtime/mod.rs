@@ -22,7 +22,7 @@ use quorate_engine::provider::{
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Op, Query, Reply, Requirement, Step};
 
-use self::layout::{CONFIG_PATH, SERVICE, UNIT_PATH, path_of};
+use self::layout::{SERVICE, UNIT_PATH, path_of};
 use super::unit::{self, SystemdService};
 use super::{file, files, steps};
 use crate::attrs::host::ManagedHost;
@@ -30,7 +30,7 @@ use crate::attrs::typed::{Given, attributes, record};
 use crate::rules::no_path;
 use crate::{attrs, import_id};
 
-pub use self::layout::{CONTAINERD_BINARIES, MARKER, PLUGINS, PLUGINS_DIR};
+pub use self::layout::{CONFIG_PATH, CONTAINERD_BINARIES, MARKER, PLUGINS, PLUGINS_DIR};
 
 /// The name of the resource type.
 pub const KIND: &str = "container_runtime";
@@ -88,6 +88,14 @@ fn no_image(value: &Value) -> Option<String> {
     let is_usual = |byte: u8| byte.is_ascii_alphanumeric() || b"._:/@-".contains(&byte);
     let text = value.as_str().filter(|text| text.is_empty() || !text.bytes().all(is_usual))?;
     Some(format!("{text:?} is not the name of an image"))
+}
+
+/// Returns the pause image in a configuration of containerd, if Quorate has written that text.
+pub fn sandbox_image_in(text: &str) -> Option<&str> {
+    let template = layout::config("\0");
+    let (before, after) = template.split_once('\0')?;
+    let image = text.strip_prefix(before)?.strip_suffix(after)?;
+    no_image(&image.into()).is_none().then_some(image)
 }
 
 /// The resource type `container_runtime`.

@@ -79,6 +79,10 @@ impl Resource for KubeletDropin {
         Ok(files::unread(config, inputs.paths()))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        self.import(&Inputs::read(config)?.drop_in_path, config).map(Some)
+    }
+
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Ok(inputs) = Inputs::read(attrs) else { return Vec::new() };
         let files = inputs.paths().map(|path| files::ask(&inputs.host, attrs, path));

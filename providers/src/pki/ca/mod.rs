@@ -121,6 +121,14 @@ impl Resource for PkiCa {
         Ok(attrs::with(config, parts.into_iter().chain(described)))
     }
 
+    /// A CA whose certificate is neither configured nor found on a host is created again.
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        if !is_adopted(config) {
+            return Ok(None);
+        }
+        self.import(&name(config)?, config).map(Some)
+    }
+
     fn look(&self, _attrs: &Value) -> Vec<Ask> {
         Vec::new()
     }
@@ -327,7 +335,7 @@ fn dedication_warning(prior: Option<&Value>, after: &Value) -> Option<Diagnostic
 }
 
 /// True if a stored `pki_ca` can issue certificates, with its key or with a sign command.
-pub(crate) fn can_sign(ca: &Value) -> bool {
+pub fn can_sign(ca: &Value) -> bool {
     Ca::of(ca).sealed_key().is_some() || Ca::of(ca).sign_command().is_some()
 }
 

@@ -100,6 +100,11 @@ impl Resource for PkiCertificate {
         Ok(files::unread(&attrs::with(config, paths), [cert_path.as_str()]))
     }
 
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        let [cert_path, _key_path] = profile::paths(config, config)?;
+        self.import(&cert_path, config).map(Some)
+    }
+
     fn complete_import(&self, seen: Value) -> Result<Value, Refusal> {
         import::described(&seen)
     }
@@ -317,11 +322,20 @@ fn has_no_key(config: &Value) -> bool {
     ca.attr(Names::<Ca>::sealed_key).is_some_and(Value::is_null) && !ca::can_sign(ca)
 }
 
-/// The remediation for a CA without a key.
-const WITHOUT_KEY: &str = "Set the module's ca_private_key_pem to the CA key, or ca_sign_command \
-                           if a signer has it. If the key is lost, rotate the CA: remove all names \
-                           from keep_existing_config, if any, and apply. Then append a new name to \
-                           certificate_authorities and apply. The plan shows the next step.";
+/// The remediation for a CA without a key, if the key still exists.
+const SUPPLY_KEY: &str = "Set the module's ca_certificate_pem and ca_private_key_pem to the CA and \
+                          its key, or ca_sign_command if a signer has the key.";
+
+/// Returns the remediation for a `pki_ca` without a key.
+fn supply_key_or_rotate(ca: &Value) -> Help {
+    let name = Ca::of(ca).common_name().unwrap_or_default();
+    help!(
+        "{SUPPLY_KEY} If the key is lost, rotate the CA before any other change: remove all names \
+         from keep_existing_config, if any, and apply. Then append a new name to \
+         certificate_authorities and apply. The plan shows the next step. For example:\n  \
+         certificate_authorities = [\"{name}\", \"{name}-2\"]"
+    )
+}
 
 /// Returns the remediation for a certificate that must be issued by a CA without a key.
 ///
@@ -345,7 +359,15 @@ fn help_without_key(request: &PlanRequest<'_>, wanted: &Value) -> Help {
             Quorate::Adopt
         );
     }
-    WITHOUT_KEY.into()
+    // A rotation needs running members. Those of a restore all start anew, so it needs no steps.
+    if request.is_part_of_restore {
+        return help!(
+            "{SUPPLY_KEY} If the key is lost, replace its name in certificate_authorities with a \
+             new one, and restore again. Clients that Quorate does not manage then need new \
+             certificates."
+        );
+    }
+    supply_key_or_rotate(ca_of(request.config))
 }
 
 /// Returns `PATH on HOST` for a certificate.
@@ -365,7 +387,8 @@ fn not_issued(request: &PlanRequest<'_>, object: &Value, reason: &str) -> Vec<Di
         "The CA key is not available, so {} is kept instead of being replaced ({reason}).",
         located(object)
     );
-    let warning = Diagnostic::warning("Cannot issue certificate", detail).help(WITHOUT_KEY);
+    let help = supply_key_or_rotate(ca_of(request.config));
+    let warning = Diagnostic::warning("Cannot issue certificate", detail).help(help);
     let refusal = check_issuer(ca_of(request.config), object, request.now, true).err();
     [warning].into_iter().chain(refusal.map(|refusal| refusal.diagnostic.as_warning())).collect()
 }
@@ -484,7 +507,9 @@ pub fn sign_client(
 ) -> Result<(String, Zeroizing<String>, CertificateInfo), Refusal> {
     if !ca::can_sign(ca) {
         let detail = "Signing a client certificate requires the CA key.";
-        return Err(Diagnostic::error("The CA has no key", detail).help(WITHOUT_KEY).into());
+        return Err(Diagnostic::error("The CA has no key", detail)
+            .help(supply_key_or_rotate(ca))
+            .into());
     }
     let template = Template { subject, alt_names: Vec::new(), uses: vec![ExtendedUse::ClientAuth] };
     let lifetime = lifetime.try_into().map_err(|error| failed(&error))?;

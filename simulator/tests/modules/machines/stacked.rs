@@ -479,3 +479,14 @@ async fn total_loss_is_rebuilt_as_converted() {
     stacked.converge(&stacked.config(&THREE, "")).await;
     stacked.assert_converted(&THREE);
 }
+
+#[tokio::test(start_paused = true)]
+async fn adopted_cluster_is_imported_again_after_its_state_is_lost() {
+    let mut stacked = Stacked::adopted().await;
+    let hosts = THREE.map(|name| stacked.cluster.host(name));
+    for inputs in [STACKED, ""] {
+        let hcl = stacked.config(&THREE, inputs);
+        stacked.cluster.apply(&hcl).await.unwrap();
+        Box::pin(stacked.cluster.bench.recover(&hcl, &hosts)).await;
+    }
+}

@@ -141,17 +141,14 @@ impl Resource for EtcdCluster {
 
     /// The import ID is the cluster ID. It is verified against the members before it is trusted.
     fn import(&self, id: &str, config: &Value) -> Result<Value, Refusal> {
-        let count =
-            config.attr(MEMBERS).and_then(Value::entries).map_or(0, |entries| entries.len());
-        let members = members(config);
-        if attrs::any_unknown(config, &[MEMBERS]) || members.len() != count {
-            return Err(import_id::refused(
-                "The members of the cluster are not known yet.",
-                "Import the members in the same plan, or create them first.",
-            ));
-        }
+        let members = members_to_import(config)?;
         let id = members.iter().any(MemberEndpoint::is_queryable).then(|| id.to_owned());
         Ok(attrs::with(config, [endpoints(&members), ClusterAttrs::cluster_id(id)]))
+    }
+
+    /// The ID stays unknown, so the apply waits until all members agree on one.
+    fn recover(&self, config: &Value) -> Result<Option<Value>, Refusal> {
+        Ok(Some(attrs::with(config, [endpoints(&members_to_import(config)?)])))
     }
 
     fn look(&self, attrs: &Value) -> Vec<Ask> {
@@ -338,6 +335,19 @@ fn awaited_by(step: &Step, object: &Value) -> Vec<MemberEndpoint> {
     let mut members = queried(object);
     members.retain(|member| asks.iter().any(|ask| ask.host == member.host));
     members
+}
+
+/// Returns the members of a cluster that is imported, which must all be known.
+fn members_to_import(config: &Value) -> Result<Vec<MemberEndpoint>, Refusal> {
+    let count = config.attr(MEMBERS).and_then(Value::entries).map_or(0, |entries| entries.len());
+    let members = members(config);
+    if attrs::any_unknown(config, &[MEMBERS]) || members.len() != count {
+        return Err(import_id::refused(
+            "The members of the cluster are not known yet.",
+            "Import the members in the same plan, or create them first.",
+        ));
+    }
+    Ok(members)
 }
 
 /// Returns the cluster ID given at import, if it has not been verified against the members yet.

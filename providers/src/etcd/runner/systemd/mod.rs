@@ -368,6 +368,15 @@ impl Runner for Systemd {
     }
 }
 
+/// The start of the unit's first line, once the member has restarted for a CA or a revocation.
+const RESTART_COMMENT: &str = "# Restarted to trust ";
+
+/// Returns the marker of that restart in the text of a unit.
+pub(crate) fn restart_marker(unit: &str) -> Option<String> {
+    let marker = unit.lines().next()?.strip_prefix(RESTART_COMMENT)?.strip_suffix('.')?;
+    Some(marker.to_owned())
+}
+
 /// Returns the unit that runs a member, or `None` if systemd does not run it.
 pub fn unit_of(object: &Value) -> Option<&str> {
     of_unit(object, Names::<Unit>::unit_name)
@@ -497,7 +506,7 @@ impl Unit {
         let environment = self.extra_envs.iter().flatten().map(environment_line);
         let custom_lines: String = directives.chain(environment).collect();
         let mark = member.restarted_for.as_ref();
-        let mark = mark.map_or_else(String::new, |cas| format!("# Restarted to trust {cas}.\n"));
+        let mark = mark.map_or_else(String::new, |cas| format!("{RESTART_COMMENT}{cas}.\n"));
         format!(
             "{mark}[Unit]
 Description=etcd, member {name}

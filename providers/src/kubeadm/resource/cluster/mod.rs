@@ -146,6 +146,10 @@ impl Resource for KubeadmCluster {
         Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
     }
 
+    fn recover(&self, _config: &Value) -> Result<Option<Value>, Refusal> {
+        Ok(None)
+    }
+
     /// A node that was replaced is usually unreachable, and its successor may not be empty.
     fn to_refresh(&self, stored: Value, config: &Value) -> Value {
         let nodes = ControlPlaneAttrs::queried(ControlPlaneAttrs::of(config).nodes());
@@ -358,6 +362,12 @@ impl Resource for KubeadmCluster {
 /// Returns true if Quorate runs kubeadm for this control plane.
 pub fn is_managed(object: &Value) -> bool {
     DeclaredAttrs::of(object).control_plane_endpoint().is_some()
+}
+
+/// Returns true if a control plane that Quorate would have to rebuild has no captured keys.
+pub fn lacks_keys(object: &Value) -> bool {
+    let has_nodes = !real_nodes(object).is_empty();
+    is_managed(object) && has_nodes && Captured::of(object).sealed_keys().is_none()
 }
 
 /// Returns the paths of the files that an object captures besides the keys.

@@ -147,6 +147,10 @@ impl Resource for KubeadmNode {
         Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
     }
 
+    fn recover(&self, _config: &Value) -> Result<Option<Value>, Refusal> {
+        Ok(None)
+    }
+
     fn to_refresh(&self, stored: Value, config: &Value) -> Value {
         // Nothing is configured for a node that is removed, or only renewed.
         if config.is_null() {

@@ -494,6 +494,7 @@ impl NodeCase<'_> {
         if !is_due && !self.request.renew && !work.renews {
             return Ok(());
         }
+        planned.is_due_renewal = is_due && *work == Reconfiguration::default();
         work.renew();
         let expiry = running.expire_at.and_then(|time| self.describe_expiry(time));
         notes.push(format!("renew kubeadm's certificates on {name}{}", expiry.unwrap_or_default()));
