@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::{Diagnostics, Reported};
+use quorate_engine::observed::Observed;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, Reply, WorldError, join_all};
+use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
 use quorate_providers::etcd::topology::exchange::ask_one;
 use quorate_providers::etcd::topology::probe;
 use quorate_providers::host::{files, runtime};
@@ -19,11 +20,13 @@ use quorate_providers::tls::crl::{self, Serial};
 use quorate_providers::{attrs, pki};
 use quorate_transport::path::parent;
 
-use super::{Configured, authorities, refusals};
+use super::{Configured, authorities, check_all_respond, refusals};
 use crate::adopt::file;
 
 /// See [`quorate_engine::scope::LostState::clues`].
 pub(super) type Clues = BTreeMap<InstanceAddr, Value>;
+
+type HostFailure = (Host, Box<WorldError>);
 
 /// What the host of a configured member has.
 pub(super) struct MemberFiles<'c> {
@@ -77,7 +80,7 @@ impl<'c> MemberFiles<'c> {
         addr: &'c InstanceAddr,
         configured: &'c Value,
         host: Host,
-    ) -> Result<MemberFiles<'c>, WorldError> {
+    ) -> Result<MemberFiles<'c>, HostFailure> {
         let ca_file = probe::credentials(configured).ca_file;
         let path = |name| attrs::text(configured, name);
         let mut trusted = certificates(look, &host, Some(&ca_file)).await?;
@@ -104,14 +107,14 @@ async fn sandbox_image(
     look: &dyn Look,
     addr: &InstanceAddr,
     object: &Value,
-) -> Result<Option<(InstanceAddr, Value)>, WorldError> {
+) -> Result<Option<(InstanceAddr, Value)>, HostFailure> {
     const ATTRIBUTE: &str = "sandbox_image";
     let Some(host) = Host::of_object(object) else { return Ok(None) };
     if attrs::is_empty(object, ATTRIBUTE) {
         return Ok(None);
     }
     // The configuration of the user's own runtime can have the passwords of registries.
-    let marker = ask_one(look, &host, files::ask_secret(&host, runtime::MARKER).query).await?;
+    let marker = ask(look, &host, files::ask_secret(&host, runtime::MARKER).query).await?;
     if !matches!(marker, Reply::File(_)) {
         return Ok(None);
     }
@@ -121,12 +124,16 @@ async fn sandbox_image(
     Ok(Some((addr.clone(), Value::object([(ATTRIBUTE, image.into())]))))
 }
 
+async fn ask(look: &dyn Look, host: &Host, query: Query) -> Result<Reply, HostFailure> {
+    ask_one(look, host, query).await.map_err(|error| (host.clone(), Box::new(error)))
+}
+
 async fn content(
     look: &dyn Look,
     host: &Host,
     path: &str,
-) -> Result<Option<Arc<[u8]>>, WorldError> {
-    match ask_one(look, host, file(path)).await? {
+) -> Result<Option<Arc<[u8]>>, HostFailure> {
+    match ask(look, host, file(path)).await? {
         Reply::File(found) => Ok(found.content),
         _ => Ok(None),
     }
@@ -136,20 +143,27 @@ async fn certificates(
     look: &dyn Look,
     host: &Host,
     path: Option<&str>,
-) -> Result<Vec<Certificate>, WorldError> {
+) -> Result<Vec<Certificate>, HostFailure> {
     let Some(path) = path else { return Ok(Vec::new()) };
     let pem = content(look, host, path).await?.unwrap_or_default();
     Ok(Certificate::bundle(&String::from_utf8_lossy(&pem)).unwrap_or_default())
 }
 
-/// Returns the answers of all hosts, or reports each host that has failed.
+/// Returns the answers of all hosts, or reports the hosts that have failed.
 fn all_or_refusal<T>(
-    answers: Vec<Result<T, WorldError>>,
+    answers: Vec<Result<T, HostFailure>>,
     diagnostics: &mut Diagnostics,
 ) -> Result<Vec<T>, Reported> {
-    for error in answers.iter().filter_map(|answer| answer.as_ref().err()) {
-        diagnostics.push(error.diagnostic());
+    let mut all = Vec::new();
+    let mut observed = Observed::default();
+    for answer in answers {
+        match answer {
+            Ok(value) => all.push(value),
+            Err((host, error)) => {
+                observed.failed.insert(host, *error);
+            }
+        }
     }
-    let all: Result<Vec<T>, WorldError> = answers.into_iter().collect();
-    all.map_err(|_| diagnostics.error(refusals::missing_hosts()))
+    check_all_respond(&observed, diagnostics)?;
+    Ok(all)
 }

@@ -148,12 +148,19 @@ async fn plan(
         diagnostics.extend(found);
         return Err(diagnostics.error(conclusion));
     };
-    // The state would lack the objects of that host, and no later plan could import them.
-    if !observed.failed.is_empty() {
-        observed.host_errors().into_iter().for_each(|error| diagnostics.push(error));
-        return Err(diagnostics.error(refusals::missing_hosts()));
-    }
+    check_all_respond(&observed, diagnostics)?;
     Ok((planning, observed, found))
+}
+
+/// The state would lack the objects of a missing host, and no later plan could import them.
+fn check_all_respond(observed: &Observed, diagnostics: &mut Diagnostics) -> Result<(), Reported> {
+    if observed.failed.is_empty() {
+        return Ok(());
+    }
+    for error in observed.host_errors() {
+        diagnostics.push(error);
+    }
+    Err(diagnostics.error(refusals::missing_hosts()))
 }
 
 /// Refuses a plan whose apply would wait for a member or a node that does not run.

@@ -284,3 +284,23 @@ async fn runtime_keeps_its_pause_image() {
     assert_ne!(with_image("3.9"), with_image("3.10"));
     bench.recover(&with_image("3.10"), &hosts).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn firewall_and_bucket_are_imported_with_their_secrets() {
+    let mut cluster = Cluster::shared().await;
+    for name in THREE {
+        cluster.host(name).world().units.insert("etcd-firewall.service".to_owned(), None);
+    }
+    let bucket = format!(
+        r#"keep = 7, s3 = {{ bucket = "b-1", prefix = "a", region = "eu-west-1", recipients = [{:?}] }}"#,
+        crate::IDENTITY.recipient
+    );
+    let inputs = r#"clients = ["10.9.0.0/16"]
+        snapshot_s3_credentials = { access_key = "backup", secret_key = "hidden-secret" }"#;
+    let hcl = with(&config(&THREE), inputs).replace("keep = 7", &bucket);
+    cluster.apply(&hcl).await.unwrap();
+    let hosts = cluster.hosts(&THREE);
+    cluster.bench.recover(&hcl, &hosts).await;
+    let state = fs::read_to_string(cluster.bench.dir.path().join("state.json")).unwrap();
+    assert!(!state.contains("hidden-secret") && !state.contains("PRIVATE KEY"));
+}
