@@ -42,6 +42,13 @@ locals {
 
   api_proxy_configuration = "${local.api_proxy_settings}${local.api_server_lines}"
   api_proxy_merge         = "{ cat haproxy.cfg; grep -svxFf haproxy.cfg joined.cfg || true; } > /run/quorate-api-proxy/haproxy.cfg"
+
+  # Under SELinux, an HAProxy that systemd starts directly may not connect to port 6443. Through
+  # `env`, it runs as unconfined_service_t, like etcd and the kubelet. (fedora-selinux/selinux-policy:
+  # init.te, rhcs.te and unconfined.te.) Debian and Ubuntu have no such policy.
+  api_proxy_program = { for name in keys(local.api_proxy_nodes) : name => (
+    contains(["debian", "ubuntu"], try(coalesce(local.hosts[name].os.id), "debian")) ? "/usr/sbin/haproxy" : "/usr/bin/env /usr/sbin/haproxy"
+  ) }
 }
 
 resource "host_package" "api_proxy" {
@@ -86,9 +93,9 @@ resource "host_file" "api_proxy_unit" {
     WorkingDirectory=/etc/quorate-api-proxy
     RuntimeDirectory=quorate-api-proxy
     ExecStartPre=/bin/sh -c '${local.api_proxy_merge}'
-    ExecStart=/usr/sbin/haproxy -Ws -f /run/quorate-api-proxy/haproxy.cfg
+    ExecStart=${local.api_proxy_program[each.key]} -Ws -f /run/quorate-api-proxy/haproxy.cfg
     ExecReload=/bin/sh -c '${local.api_proxy_merge}'
-    ExecReload=/usr/sbin/haproxy -c -f /run/quorate-api-proxy/haproxy.cfg
+    ExecReload=${local.api_proxy_program[each.key]} -c -f /run/quorate-api-proxy/haproxy.cfg
     ExecReload=/bin/sh -c 'kill -USR2 $$MAINPID'
     KillMode=mixed
     SuccessExitStatus=143

@@ -10,7 +10,7 @@ use quorate_providers::attrs;
 use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::kube_formats::fields::{self, Fields};
 use quorate_providers::kubeadm::resource::{join, manifest};
-use quorate_providers::kubeadm::spec::api_proxy;
+use quorate_providers::kubeadm::spec::{api_proxy, pod_ranges};
 use quorate_providers::kubeadm::{CLUSTER, sets_up_node};
 use serde::Serialize;
 use serde_json::Value as Json;
@@ -69,9 +69,13 @@ impl Creation {
         let Some(cluster) = object.change.after() else { return };
         let declared = cluster_fields(cluster);
         let field = |name: &str| declared.get(&format!("networking.{name}")).map(String::as_str);
+        let mut pods = format!("Pod subnet {}", field("podSubnet").unwrap_or("(none)"));
+        if let Some(nodes) = pod_ranges::capacity(&declared) {
+            pods += &format!(", with room for {}", count(nodes, "node"));
+        }
+        self.permanent.push(pods);
         self.permanent.push(format!(
-            "Pod subnet {}, service subnet {}, DNS domain {}",
-            field("podSubnet").unwrap_or("(none)"),
+            "Service subnet {}, DNS domain {}",
             field("serviceSubnet").unwrap_or(DEFAULT_SERVICE_SUBNET),
             field("dnsDomain").unwrap_or(DEFAULT_DNS_DOMAIN)
         ));

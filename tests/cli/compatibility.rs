@@ -66,14 +66,36 @@ fn backup_of_0_1_0_is_decrypted_and_matches_its_manifest() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn recorded_cluster_is_planned_offline_as_it_is() {
+    let output = plan_recorded_cluster(|state| state);
+    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+}
+
+/// Since systemd 255, a refresh could record that for every unit, after any snap was refreshed.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn recorded_need_for_a_daemon_reload_restarts_nothing() {
+    let output = plan_recorded_cluster(|state| {
+        assert!(state.contains(r#""active, enabled""#) && state.contains(r#""loaded": true"#));
+        state
+            .replace(r#""active, enabled""#, r#""active, enabled, needs daemon-reload""#)
+            .replace(r#""loaded": true"#, r#""loaded": false"#)
+    });
+    let plan = text(&output);
+    assert!(plan.contains("resources: update in the state only\n"), "{plan}");
+    assert!(!plan.contains("systemctl"), "{plan}");
+}
+
+fn plan_recorded_cluster(edit_state: fn(String) -> String) -> std::process::Output {
     let directory = tempfile::tempdir().unwrap();
     for entry in fs::read_dir(fixture("")).unwrap().map(Result::unwrap) {
         if entry.path().is_file() {
             fs::copy(entry.path(), directory.path().join(entry.file_name())).unwrap();
         }
     }
+    let state = directory.path().join("quorate.state.json");
+    fs::write(&state, edit_state(fs::read_to_string(&state).unwrap())).unwrap();
     // Months later, the plan renews the recorded certificates.
-    let output = Command::new("faketime")
+    Command::new("faketime")
         .args([
             "2027-03-01",
             env!("CARGO_BIN_EXE_quorate"),
@@ -85,6 +107,5 @@ fn recorded_cluster_is_planned_offline_as_it_is() {
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
         .output()
-        .unwrap();
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+        .unwrap()
 }

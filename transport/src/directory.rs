@@ -169,6 +169,7 @@ impl Directory {
             | Query::Runs { .. }
             | Query::Clock
             | Query::Connections { .. }
+            | Query::Tunnel { .. }
             | Query::Firewalls
             | Query::Inventory { .. }
             | Query::Http { .. }

@@ -985,5 +985,33 @@ async fn inventory_has_the_size_of_the_machine_and_its_missing_tools() {
     let replies = hosts().ask(&host(Transport::Local, root.path()), vec![query]).await.unwrap();
     let [Reply::Inventory(inventory)] = &replies[..] else { panic!("{replies:?}") };
     assert!(inventory.cpus >= Some(1) && inventory.memory_mib >= Some(1), "{inventory:?}");
+    assert!(inventory.disk_mib >= Some(1), "{inventory:?}");
     assert_eq!(inventory.missing_tools, ["no-such-tool"]);
+}
+
+#[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+async fn proxy_gets_the_login_and_its_status_is_returned() {
+    use std::io::{BufRead as _, BufReader, Write as _};
+
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let proxy = ("127.0.0.1".to_owned(), listener.local_addr().unwrap().port());
+    let server = std::thread::spawn(move || {
+        let (stream, _) = listener.accept().unwrap();
+        let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+        let request: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+        (&stream).write_all(b"HTTP/1.1 403 Forbidden\r\n\r\n").unwrap();
+        request
+    });
+    let authorization = Some(Content::Secret(std::sync::Arc::new(b"Basic YTpi".to_vec().into())));
+    let query = Query::Tunnel { proxy, authorization, to: "registry.test:443".to_owned() };
+    let root = tempfile::tempdir().unwrap();
+    let replies = hosts().ask(&host(Transport::Local, root.path()), vec![query]).await.unwrap();
+    assert_eq!(replies, [Reply::Http { status: 403, body: [].into() }]);
+    let expected = [
+        "CONNECT registry.test:443 HTTP/1.1",
+        "Host: registry.test:443",
+        "Proxy-Authorization: Basic YTpi",
+    ];
+    assert_eq!(server.join().unwrap(), expected);
 }

@@ -304,7 +304,7 @@ impl Fake {
                 Ok(world.runs.clone().map_or(Reply::Absent, |runs| Reply::Runs(Box::new(runs))))
             }
             // A simulator overrides this response.
-            Query::Connections { .. } | Query::Clock => Ok(Reply::Absent),
+            Query::Connections { .. } | Query::Tunnel { .. } | Query::Clock => Ok(Reply::Absent),
             Query::Firewalls => Ok(Reply::Firewalls(world.firewalls.clone())),
             Query::Inventory { .. } => Ok(world
                 .inventory
@@ -726,6 +726,9 @@ impl World {
             Op::InstallPackages { packages } => {
                 self.packages.extend(packages.iter().map(|package| version(package)));
                 self.sync_packaged_binary();
+            }
+            Op::InstallKernelModules { .. } => {
+                self.inventory.iter_mut().for_each(|inventory| inventory.missing_modules.clear());
             }
             Op::RemovePackages { packages } => {
                 self.packages.retain(|name, _| !packages.contains(name));

@@ -1,6 +1,7 @@
 //! What a host reports about a service that does not work: its runs, its connections and the
 //! firewalls in their way.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -29,6 +30,17 @@ pub struct Runs {
     pub is_looping: bool,
     /// The line in which the kubelet has last complained about the pod, except for a back-off.
     pub kubelet_line: Option<String>,
+    /// The open files of the process, if it is close to its limit.
+    pub open_files: Option<OpenFiles>,
+}
+
+/// What a process uses its file descriptors for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct OpenFiles {
+    /// The most that it may have open.
+    pub limit: u32,
+    /// The number of its TCP connections with each remote address, the largest first.
+    pub connections: Vec<(u32, IpAddr)>,
 }
 
 /// A process that has not exited.

@@ -1,6 +1,7 @@
 //! What a machine has that decides whether it can be a Kubernetes node.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 /// The reply to [`super::Query::Inventory`]. A host that cannot tell reports no fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -9,6 +10,12 @@ pub struct Inventory {
     pub cpus: Option<u32>,
     /// The usable memory in MiB.
     pub memory_mib: Option<u32>,
+    /// The size in MiB of the file system that holds the images of containerd, or would hold them.
+    pub disk_mib: Option<u32>,
+    /// The cgroup controllers that the kernel has enabled.
+    pub cgroup_controllers: Option<Vec<String>>,
+    /// The DNS servers that kubeadm passes on to pods by default.
+    pub resolver: Resolver,
     /// The `product_uuid` of the firmware. `None` in a container, which shares its machine's.
     pub product_uuid: Option<String>,
     /// The program that installs its packages.
@@ -29,6 +36,15 @@ pub struct Inventory {
     pub cni_configurations: Vec<String>,
     /// `None` unless containerd runs.
     pub containerd: Option<RunningContainerd>,
+}
+
+/// A file in the format of resolv.conf(5).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Resolver {
+    /// Its path.
+    pub path: &'static str,
+    /// The addresses of its name servers.
+    pub servers: Vec<IpAddr>,
 }
 
 /// A package manager that Quorate can use.

@@ -30,12 +30,12 @@ use holder::Holder;
 
 pub use content::{Content, LocalFile};
 pub use evidence::{
-    Connection, EndedRun, Ending, Firewall, ProcessOf, RunningProcess, Runs, Stall,
+    Connection, EndedRun, Ending, Firewall, OpenFiles, ProcessOf, RunningProcess, Runs, Stall,
 };
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
 pub use in_effect::{EffectRequirement, KubeletSetting};
-pub use inventory::{Inventory, PackageManager, ProxyVariables, RunningContainerd};
+pub use inventory::{Inventory, PackageManager, ProxyVariables, Resolver, RunningContainerd};
 pub use machine::Machine;
 pub use node_effect::{NodeEffect, ReleaseSwitch};
 pub use process_settings::ProcessSettings;
@@ -272,6 +272,17 @@ pub enum Query {
     Connections {
         /// The address or DNS name, and the port, of each destination.
         to: Vec<(String, u16)>,
+    },
+    /// Whether an HTTP proxy opens a tunnel. [`Reply::Http`] with the status of its response to
+    /// `CONNECT`, or `Absent` if there is none.
+    Tunnel {
+        /// The address or DNS name, and the port, of the proxy.
+        proxy: (String, u16),
+        /// The value of the header `Proxy-Authorization`.
+        #[serde(skip)]
+        authorization: Option<Content>,
+        /// The destination, as `HOST:PORT`.
+        to: String,
     },
     /// The firewalls that are active. [`Reply::Firewalls`], or `Absent` if the host cannot tell.
     Firewalls,
@@ -570,7 +581,8 @@ pub struct UnitReply {
     pub active: String,
     /// `UnitFileState`: enabled, disabled, static.
     pub enabled: String,
-    /// The property `NeedDaemonReload`.
+    /// True if the unit's own files have changed since systemd loaded them. `NeedDaemonReload` can
+    /// be true for other reasons too.
     pub needs_reload: bool,
     /// The files that make up the unit: `FragmentPath` and `DropInPaths`.
     pub files: Vec<String>,
@@ -751,6 +763,12 @@ pub enum Op {
         /// The names, with or without a version, such as `etcd-server=3.4.23-4`.
         packages: Vec<String>,
     },
+    /// Installs Red Hat's `kernel-modules-extra` for the running kernel, unless that has these
+    /// modules already. The variables in [`PROXY_FILE`] apply.
+    InstallKernelModules {
+        /// The names of the modules, such as `br_netfilter`.
+        modules: Vec<String>,
+    },
     /// Holds packages at their versions with `apt-mark`, or lifts the hold.
     HoldPackages {
         /// The names of the packages.
@@ -885,6 +903,10 @@ impl fmt::Display for Op {
             Op::Unit { name, verb } => write!(f, "systemctl {} {name}", verb.as_str()),
             Op::InstallPackages { packages } => {
                 write!(f, "install {} without starting services", packages.join(", "))
+            }
+            Op::InstallKernelModules { modules } => {
+                let modules = modules.join(" or ");
+                write!(f, "install kernel-modules-extra, if the running kernel lacks {modules}")
             }
             Op::HoldPackages { packages, is_held } => {
                 let verb = if *is_held { "hold" } else { "unhold" };

@@ -175,6 +175,14 @@ pub const CHECKS: &[Check] = &[
         run: |view| member::report(view, Cause::Hangs),
     },
     Check {
+        name: "member_out_of_files",
+        severity: Failure,
+        in_plan: false,
+        meaning: "A member has no file descriptors left. The finding counts its connections by \
+                  address.",
+        run: |view| member::report(view, Cause::OutOfFiles),
+    },
+    Check {
         name: "peer_unreachable",
         severity: Failure,
         in_plan: false,

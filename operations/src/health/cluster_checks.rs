@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::advice::{Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::quorum::lineage::{self, ClusterRecord, Standing};
 use quorate_engine::value::Value;
@@ -13,6 +13,7 @@ use quorate_providers::etcd::topology::observation::Observation;
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_providers::etcd_api::{Denial, ListedMember, Status};
 use quorate_providers::units::size;
+use quorate_transport::sh;
 
 use super::diagnosis::DAY;
 use super::problem::Problem;
@@ -112,7 +113,26 @@ pub(super) fn permissions_missing(view: &View<'_>) -> Vec<Problem> {
     };
     let denials = view.observations.iter().flat_map(|observed| &observed.denials);
     let Some(finding) = Denial::finding(denials) else { return Vec::new() };
-    vec![Problem::from(finding).seen_by(&first_denied.member)]
+    let mut problem = Problem::from(finding).seen_by(&first_denied.member);
+    // Only a member in the state can have its CA there.
+    if first_denied.member.addr.is_some() {
+        let with_password = problem.diagnostic.help.take().unwrap_or_default();
+        let without_password = without_password(&first_denied.member);
+        problem.diagnostic.help = Some(Help::join([with_password, without_password], "\n"));
+    }
+    vec![problem]
+}
+
+/// With `--client-cert-auth`, etcd takes the user from a certificate's common name, and asks for no
+/// password (etcd: `AuthInfoFromTLS`).
+fn without_password(member: &MemberHost) -> Help {
+    let endpoint = sh::quote(member.endpoint.as_deref().unwrap_or("URL"));
+    help!(
+        "If root's password is lost, set a new one with a certificate from the CA in the state:\n  \
+         {}\n  etcdctl --endpoints={endpoint} --cacert=root/ca.crt --cert=root/tls.crt \
+         --key=root/tls.key user passwd root",
+        Quorate::CertIssue.with_all(["root", "-valid-for=1h"])
+    )
 }
 
 /// The cluster is matched by its members, because one that bootstrapped again may have another ID.

@@ -2,13 +2,14 @@
 //! that names its cause, or else the one that only lists the evidence.
 //!
 //! The findings contain no times, counts or process IDs, and do not say whether a member in a crash
-//! loop happens to run. The same fault therefore has the same finding in every run of `status`.
+//! loop happens to run. The same fault therefore has the same finding in every run of `status`. The
+//! one exception is the number of connections of a member that can accept no more.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::quorum::lineage::Standing;
-use quorate_engine::world::{EndedRun, Ending, Firewall, Query, Stall};
+use quorate_engine::world::{EndedRun, Ending, Firewall, OpenFiles, Query, Stall};
 use quorate_providers::advice::{Advice, REPAIR_GUIDE, rebuild_command};
 use quorate_providers::etcd::spec::flags::host_of;
 use quorate_providers::kubelet::failure_log::quotes::{self, SIGKILL};
@@ -25,6 +26,7 @@ use super::view::View;
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Cause {
     Hangs,
+    OutOfFiles,
     Killed,
     Exited,
     PeerUnreachable,
@@ -41,6 +43,7 @@ pub(super) fn report(view: &View<'_>, cause: Cause) -> Vec<Problem> {
         }
         let mut problem = match cause {
             Cause::Hangs => hangs(evidence),
+            Cause::OutOfFiles => out_of_files(evidence),
             Cause::Killed => killed(evidence),
             Cause::Exited => exited(evidence),
             Cause::PeerUnreachable => peer_unreachable(view, evidence),
@@ -72,6 +75,10 @@ fn cause_of(view: &View<'_>, evidence: &Evidence<'_>) -> Option<Cause> {
     }
     if evidence.stall().is_some() {
         return Some(Cause::Hangs);
+    }
+    // Its peers and its own host may fail to connect too, which is only a consequence.
+    if evidence.runs.open_files.is_some() {
+        return Some(Cause::OutOfFiles);
     }
     let blocked_links = blocked(evidence, &view.evidence);
     if blocked_links.iter().any(|(_, peer)| peer.is_some()) {
@@ -114,6 +121,27 @@ fn hangs(evidence: &Evidence<'_>) -> Problem {
         ),
     };
     Problem::new("etcd member hangs", format!("The process of {name} {state}."), help)
+}
+
+fn out_of_files(evidence: &Evidence<'_>) -> Problem {
+    const MAX_ADDRESSES: usize = 3;
+    let MemberHost { name, host, .. } = &evidence.observed.member;
+    let OpenFiles { limit, connections } = evidence.runs.open_files.clone().unwrap_or_default();
+    let mut detail =
+        format!("{name} is too close to its limit of {limit} open files to accept connections.");
+    if !connections.is_empty() {
+        let total: u64 = connections.iter().map(|(count, _)| u64::from(*count)).sum();
+        let largest = connections.iter().take(MAX_ADDRESSES);
+        let shares: Vec<String> =
+            largest.map(|(count, address)| format!("{count} with {address}")).collect();
+        detail += &format!(" It has {total}, of them {}.", shares.join(", "));
+    }
+    let help = format!(
+        "Restart the client that leaks connections: `ss -tnp` on its machine names the process. \
+         The member then recovers by itself. If the clients need that many, raise the member's \
+         `LimitNOFILE` on {host}."
+    );
+    Problem::new("etcd member is out of file descriptors", detail, help)
 }
 
 fn killed(evidence: &Evidence<'_>) -> Problem {

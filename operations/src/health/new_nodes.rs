@@ -15,8 +15,10 @@ use quorate_providers::host::files;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
 use quorate_providers::kube_formats::manifest::registry_of;
 use quorate_providers::kube_formats::version::KubernetesVersion;
-use quorate_providers::kubeadm::checks::connections::{self, Peer, Puller};
+use quorate_providers::kubeadm::checks::connections::{self, Peer};
 use quorate_providers::kubeadm::checks::machine::{self, DEFAULT_MODULES, Expectations, Machine};
+use quorate_providers::kubeadm::checks::registries::{self, Puller, RuntimeProxy};
+use quorate_providers::kubeadm::checks::resolver::{self, ResolverUse};
 use quorate_providers::kubeadm::resource::join::is_worker;
 use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::resource::readiness::{NewNode, Provided};
@@ -55,10 +57,11 @@ pub async fn of_defaults(
             kubelet_driver,
             ca: None,
             declares_cni: false,
+            resolver: ResolverUse::Forwarded,
         }));
         peers.push(peer(&machine.host, node, true));
         // `init` declares the proxy that it finds.
-        let proxy = machine.inventory.proxy.for_https().map(str::to_owned);
+        let proxy = RuntimeProxy::of(&machine.inventory.proxy);
         pullers.push(Puller {
             machine,
             repository: &node.image_repository,
@@ -81,7 +84,7 @@ async fn check_network(
     pullers: &[Puller<'_>],
 ) -> Vec<Diagnostic> {
     let (mut found, registry) =
-        tokio::join!(connections::between(look, peers), connections::to_registries(look, pullers));
+        tokio::join!(connections::between(look, peers), registries::check(look, pullers));
     found.extend(registry);
     let machines: Vec<&Machine> = pullers.iter().map(|puller| puller.machine).collect();
     found.extend(machine::duplicate_identity(&machines));
@@ -188,13 +191,23 @@ impl<'p> ClusterNodes<'p> {
         let ca = machine::captured_ca(cluster);
         let other_registries = &self.registries_of_manifests();
         let declares_cni = self.declares_cni();
+        let is_rebuild = first.is_some() && ca.is_some();
+        let with_other_resolver = self.hosts_with_other_resolver();
         let mut found = Vec::new();
         let mut peers = Vec::new();
         let mut pullers = Vec::new();
         for (machine, PlannedNode { host, node, subject }) in &read {
             let provided = Provided::by_plan(objects, node, host);
+            let resolver = if with_other_resolver.contains(host) {
+                ResolverUse::Unused
+            } else if is_rebuild || node.has_own_files {
+                ResolverUse::AsBefore
+            } else {
+                ResolverUse::Forwarded
+            };
+            let ca = ca.as_deref();
             let expected =
-                Expectations { node, provided, kubelet_driver, ca: ca.as_deref(), declares_cni };
+                Expectations { node, provided, kubelet_driver, ca, declares_cni, resolver };
             let mut problems = machine.judge_new(&expected);
             if let Some(kubeadm) = node.kubeadm_that_checks_etcd(&machine.facts, provided) {
                 let members = members_of(cluster.after, objects);
@@ -208,7 +221,7 @@ impl<'p> ClusterNodes<'p> {
                 }
             }
             peers.push(peer(host, node, true));
-            let proxy = connections::planned_proxy(objects, machine);
+            let proxy = RuntimeProxy::planned(objects, machine);
             pullers.push(Puller {
                 machine,
                 repository: &node.image_repository,
@@ -223,6 +236,17 @@ impl<'p> ClusterNodes<'p> {
         let of_network = check_network(look, &peers, &pullers).await;
         found.extend(of_network.into_iter().map(|problem| problem.about(subject.addr.to_string())));
         found
+    }
+
+    /// Returns the hosts whose own DNS servers do not matter to CoreDNS.
+    fn hosts_with_other_resolver(&self) -> BTreeSet<Host> {
+        let is_unused = resolver::is_unused_by(self.cluster.after);
+        let joins = self.objects.iter().filter(|object| {
+            object.addr.module == self.cluster.addr.module
+                && &*object.addr.block.kind == "kubeadm_join"
+        });
+        let exempt = joins.filter(|join| is_unused || resolver::is_replaced_by(join.after));
+        exempt.filter_map(|join| Host::of_object(join.after)).collect()
     }
 
     fn declares_cni(&self) -> bool {
@@ -264,6 +288,7 @@ impl<'p> ClusterNodes<'p> {
                     kubelet_driver,
                     ca: None,
                     declares_cni: false,
+                    resolver: ResolverUse::AsBefore,
                 })
             };
             found.extend(problem.map(|problem| problem.about(subject.addr.to_string())));

@@ -97,6 +97,13 @@ impl Facts {
         Facts::read(config.attr("host")?).ok()
     }
 
+    /// Returns true for a distribution whose cloud images can lack `kernel-modules-extra`, which
+    /// has `br_netfilter` since RHEL 10. Oracle Linux names the packages of its kernel otherwise.
+    pub fn has_package_of_extra_modules(&self) -> bool {
+        let id = self.os.as_ref().and_then(|os| os.id.as_deref());
+        matches!(id, Some("almalinux" | "centos" | "fedora" | "rhel" | "rocky"))
+    }
+
     /// True if the facts are not known until apply.
     pub fn are_unread(&self) -> bool {
         self.hostname.known.is_none()

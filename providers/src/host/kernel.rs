@@ -22,8 +22,9 @@ use quorate_engine::provider::{
     DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Content, Query, Reply, Step, WantContent};
+use quorate_engine::world::{Ask, Content, Op, Query, Reply, Step, WantContent};
 
+use super::facts::Facts;
 use super::files::{self, WantedFile, plan_files};
 use super::{place, steps};
 use crate::attrs::host::ManagedHost;
@@ -133,7 +134,12 @@ impl Resource for HostKernel {
         };
         let written = plan_files(request, &wanted.host, &wanted.files())?;
         let after = written.described(request.proposed);
-        let set = if wanted.host.is_dir() { Vec::new() } else { wanted.set(prior.as_ref()) };
+        let facts = Facts::about(request.config);
+        let set = if wanted.host.is_dir() {
+            Vec::new()
+        } else {
+            wanted.set(prior.as_ref(), facts.as_ref())
+        };
         let visible = match prior {
             _ if !set.is_empty() => Given::later(),
             Some(_) => wanted.visible,
@@ -208,13 +214,17 @@ impl Kernel {
     }
 
     /// Returns the steps that apply the changed settings and verify them.
-    fn set(&self, before: Option<&Kernel>) -> Vec<Step> {
+    fn set(&self, before: Option<&Kernel>, facts: Option<&Facts>) -> Vec<Step> {
         let run = |words: &[&str]| steps::run(&self.host, words, LIMIT);
         let run_with = |words: [&str; 3], more: &[String]| {
             steps::run(&self.host, &[&words.map(str::to_owned)[..], more].concat(), LIMIT)
         };
         let mut steps = Vec::new();
         if !self.modules.is_empty() && before.is_none_or(|b| b.modules != self.modules) {
+            if facts.is_some_and(Facts::has_package_of_extra_modules) {
+                let install = Op::InstallKernelModules { modules: self.modules.clone() };
+                steps.push(Step::on(&self.host, install));
+            }
             steps.push(run_with(["modprobe", "-a", "--"], &self.modules));
         }
         if !self.sysctls.is_empty() && before.is_none_or(|b| b.sysctls != self.sysctls) {

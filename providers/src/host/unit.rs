@@ -35,6 +35,8 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(100);
 const JOB_TIMEOUT: Duration = Duration::from_secs(3600);
 /// The states of a unit that can be neither enabled nor disabled (`systemctl(1)`, `is-enabled`).
 const NOT_INSTALLABLE: [&str; 3] = ["static", "generated", "transient"];
+/// How [`describe`] ends the state of a unit whose files systemd has yet to load.
+const NEEDS_RELOAD: &str = ", needs daemon-reload";
 
 attributes! {
     /// The observed or desired state of a unit.
@@ -126,6 +128,11 @@ impl Resource for SystemdService {
         let running = job.map_or(is_running(unit), |job| job.running);
         let found = [Unit::enabled(enabled), Unit::running(running), loaded];
         Seen::Present(attrs::with(attrs, found))
+    }
+
+    /// See [`as_loaded`].
+    fn expected(&self, stored: Value) -> Value {
+        attrs::with(&stored, [Unit::loaded(true)])
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
@@ -278,11 +285,17 @@ pub fn unit(host: &Host, name: &str, verb: UnitVerb) -> Step {
 pub(crate) fn describe(reply: &Reply) -> String {
     match reply {
         Reply::Unit(UnitReply { active, enabled, needs_reload, .. }) => {
-            let reload = if *needs_reload { ", needs daemon-reload" } else { "" };
+            let reload = if *needs_reload { NEEDS_RELOAD } else { "" };
             format!("{}, {}{reload}", active.escape_debug(), enabled.escape_debug())
         }
         _ => "there is no such unit".to_owned(),
     }
+}
+
+/// Returns what an offline plan expects of a unit that the state has this description of. Any
+/// program can reload systemd, so a pending reload says nothing about a later time.
+pub(crate) fn as_loaded(description: String) -> String {
+    description.trim_end_matches(NEEDS_RELOAD).to_owned()
 }
 
 #[cfg(test)]

@@ -30,10 +30,10 @@ async fn plan_and_status_print_the_commands_that_grant_access() {
     simulation.enable_auth();
     let planned = bench.plan(&hcl(&ALL[..3], "")).await;
     let finding = denial(&planned).unwrap();
-    assert!(
-        finding.help.as_ref().unwrap().plain().ends_with(&commands(HEALTHCHECK)),
-        "{finding:?}"
-    );
+    let help = finding.help.as_ref().unwrap().plain();
+    assert!(help.contains(&commands(HEALTHCHECK)), "{help}");
+    // <https://github.com/etcd-io/etcd/issues/9420>
+    assert!(help.contains("\n  quorate cert issue root -valid-for=1h\n  etcdctl "), "{help}");
 
     let report = status(&bench, &*bench.hosts).await;
     let names: Vec<_> = report.findings.iter().map(|finding| finding.name).collect();
@@ -85,7 +85,7 @@ async fn each_systemd_member_needs_its_own_user() {
     simulation.grant_root("infra1");
     let planned = bench.plan(&config).await;
     let help = denial(&planned).unwrap().help.as_ref().unwrap().plain();
-    assert!(help.ends_with(&(commands("infra0") + &commands("infra2"))), "{help}");
+    assert!(help.contains(&(commands("infra0") + &commands("infra2"))), "{help}");
 }
 
 /// Members that deny status requests would otherwise appear to have lost quorum.

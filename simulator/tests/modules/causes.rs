@@ -5,7 +5,8 @@ use std::time::Duration;
 use quorate_engine::diag::Fault;
 use quorate_engine::scope::{Extent, PlanOptions};
 use quorate_engine::world::{
-    EndedRun, Ending, Firewall, Host, Look, Query, Reply, RunningProcess, Runs, Stall, WorldError,
+    EndedRun, Ending, Firewall, Host, Look, OpenFiles, Query, Reply, RunningProcess, Runs, Stall,
+    WorldError,
 };
 
 use crate::Bench;
@@ -238,4 +239,18 @@ async fn data_of_a_stopped_member_is_identified() {
             found.iter().any(|(name, text)| *name == "unknown_data" && text.contains(words));
         assert!(is_reported, "{found:#?}");
     }
+}
+
+/// <https://github.com/etcd-io/etcd/issues/2928>
+#[tokio::test(start_paused = true)]
+async fn member_without_file_descriptors_names_the_client_that_has_them() {
+    let (bench, fakes, simulation) = three_members().await;
+    let connections = vec![(361, [10, 0, 0, 99].into()), (4, [10, 0, 0, 6].into())];
+    let open_files = Some(OpenFiles { limit: 512, connections });
+    fakes.host("infra1").world().runs =
+        Some(running_for(900, Runs { open_files, ..Runs::default() }));
+    assert_eq!(findings_of(&bench, "infra1").await, []);
+    simulation.overload(["infra1".to_owned()]);
+    let words = ["limit of 512 open files", "It has 365, of them 361 with 10.0.0.99, 4 with"];
+    assert_cause(&bench, "infra1", "member_out_of_files", &words).await;
 }

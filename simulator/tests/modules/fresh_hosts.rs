@@ -13,6 +13,7 @@ use quorate_transport::fake::{Fake, HostFault};
 
 use crate::control_plane::{module, read};
 use crate::members::{ALL, hcl, running};
+use crate::new_machines::set_dns_servers;
 use crate::nodes::set_fact;
 use crate::restore_command::Session;
 use crate::{Bench, text};
@@ -269,6 +270,8 @@ async fn restore_prepares_fresh_hosts_and_no_running_node() {
     converge(&bench, &config(&[FIRST], VERSION)).await;
     hosts[..2].iter().for_each(|host| host.fault(0, HostFault::Unreachable));
     simulation.kill("infra0");
+    // This would refuse a new node, but must not block a restore.
+    set_dns_servers(&hosts[4], &["127.0.0.1"]);
     let moved = hcl(&ALL[3..4], "") + &kubernetes(&[("cp0", 4)], VERSION);
     restore(&bench, &moved, &["infra0"]).await;
     assert_eq!(read(&hosts[4], CA_KEY), read(&hosts[1], CA_KEY));

@@ -7,7 +7,8 @@ use std::time::Duration;
 use quorate_engine::diag::Fault;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::world::{
-    EndedRun, Ending, FailureKind, Op, Query, Reply, RunningProcess, Runs, Stall, StartRequirement,
+    EndedRun, Ending, FailureKind, FileReply, Op, Query, Reply, RunningProcess, Runs, Stall,
+    StartRequirement,
 };
 use quorate_operations::health::checks::Severity;
 use quorate_operations::health::report::{Report, Request, report};
@@ -534,5 +535,38 @@ async fn endpoint_that_fails_from_one_host_is_no_outage_while_other_nodes_report
 
         assert!(names.contains(&"endpoint_unreachable"), "{names:?}");
         assert!(!names.contains(&"kubernetes_down"), "{names:?}");
+    }
+}
+
+/// <https://github.com/deckhouse/deckhouse/issues/102>
+#[tokio::test(start_paused = true)]
+async fn node_that_is_not_ready_has_its_new_host_name_or_a_line_that_explains_it() {
+    let log = [
+        r#"E0106 1 kubelet_node_status.go:548] "Error updating node status" err="timeout""#,
+        r#"E0106 1 pod_workers.go:1324] "Error syncing pod, skipping" pod="default/web""#,
+    ];
+    for (command_line, expected) in [
+        ("kubelet\0--hostname-override=worker0\0", "It logged: Error updating node status"),
+        ("kubelet\0--v=2\0", "Its host name has changed to ip-10-0-0-9"),
+    ] {
+        let cluster = Cluster::new().await;
+        let silent = serde_json::json!([{ "type": "Ready", "status": "Unknown" }]);
+        let conditions = ("worker0", "/status/conditions", silent);
+        cluster.simulation.kubernetes(|faults| faults.forged.push(conditions));
+        let runs = Runs { log: log.map(str::to_owned).into(), ..Runs::default() };
+        cluster.reply(WORKER, r#""Runs""#, Reply::Runs(Box::new(runs)));
+        let file = FileReply {
+            mode: 0o444,
+            owner: "root".into(),
+            group: "root".into(),
+            sha256: String::new(),
+            content: Some(command_line.as_bytes().into()),
+        };
+        cluster.reply(WORKER, "/proc/1/cmdline", Reply::File(file));
+        cluster.hosts[WORKER].put("/proc/sys/kernel/hostname", 0o444, b"IP-10-0-0-9\n");
+
+        let finding = cluster.expect(&["node_not_ready"]).await;
+        assert_contains(&finding, expected);
+        assert!(!finding.contains("default/web"), "{finding}");
     }
 }

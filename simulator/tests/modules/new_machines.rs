@@ -2,7 +2,7 @@
 
 use quorate_engine::scope::PlanOptions;
 use quorate_engine::value::Value;
-use quorate_engine::world::{Inventory, PackageManager, Requirement, RunningContainerd};
+use quorate_engine::world::{Inventory, PackageManager, Requirement, Resolver, RunningContainerd};
 use quorate_transport::fake::{Fake, HostFault};
 
 use crate::control_plane::read;
@@ -208,4 +208,78 @@ async fn configuration_of_another_cni_is_named_if_one_is_declared() {
         let found = warnings(&bench, &config(&[FIRST], &format!("{VERSION}\n{input}"))).await;
         assert_eq!(found.contains("\"10-calico.conflist\" in /etc/cni/net.d"), is_named, "{found}");
     }
+}
+
+pub(crate) fn set_distribution(host: &Fake, id: &str) {
+    let os = [("id", id.into()), ("version", "10.0".into()), ("name", id.into())];
+    set_fact(host, "os", Value::object(os));
+}
+
+#[tokio::test(start_paused = true)]
+async fn extra_kernel_modules_of_red_hat_are_installed_through_the_proxy() {
+    let (bench, hosts, _) = machines().await;
+    let missing_modules = vec!["br_netfilter".to_owned()];
+    hosts[1].world().inventory = Some(Inventory { missing_modules, ..Inventory::default() });
+    let proxy = "proxy = { https_proxy = \"http://proxy:3128\" }\nrunc_version";
+    let hcl = config(&[FIRST], VERSION).replace("runc_version", proxy);
+    set_distribution(&hosts[1], "ubuntu");
+    assert_refused(&bench, &hcl, &["lacks the module br_netfilter"]).await;
+
+    set_distribution(&hosts[1], "rocky");
+    converge(&bench, &hcl).await;
+    let done: Vec<String> = hosts[1].world().done.iter().map(ToString::to_string).collect();
+    let position = |text: &str| done.iter().position(|step| step.contains(text)).unwrap();
+    assert!(["proxy.env", "install kernel-modules-extra", "modprobe"].map(position).is_sorted());
+}
+
+#[tokio::test(start_paused = true)]
+async fn missing_cgroup_controller_refuses_only_a_new_node_and_a_small_disk_none() {
+    let (bench, hosts, _) = machines().await;
+    let hcl = config(&[FIRST], VERSION);
+    let machine = |controllers: &str, disk_mib| {
+        let cgroup_controllers = Some(controllers.split(' ').map(str::to_owned).collect());
+        Some(Inventory { cgroup_controllers, disk_mib: Some(disk_mib), ..Inventory::default() })
+    };
+    hosts[1].world().inventory = machine("cpuset cpu io pids", 30_000);
+    assert_refused(&bench, &hcl, &["cgroup controller memory", "`cgroup_enable=memory`"]).await;
+    for (disk_mib, is_small) in [(30_000, false), (7_800, true)] {
+        hosts[1].world().inventory = machine("cpuset cpu io memory pids", disk_mib);
+        assert_eq!(warnings(&bench, &hcl).await.contains("Disk is small"), is_small);
+    }
+    converge(&bench, &hcl).await;
+
+    hosts[1].world().inventory = machine("cpuset cpu io pids", 30_000);
+    hosts[1].world().files.remove(CONTAINERD);
+    assert!(text(&bench.apply(&hcl).await.diagnostics).contains("cgroup controller memory"));
+}
+
+pub(crate) fn set_dns_servers(host: &Fake, servers: &[&str]) {
+    let servers = servers.iter().map(|server| server.parse().unwrap()).collect();
+    let resolver = Resolver { path: "/etc/resolv.conf", servers };
+    host.world().inventory = Some(Inventory { resolver, ..Inventory::default() });
+}
+
+/// <https://github.com/kubernetes/kubeadm/issues/1292>
+#[tokio::test(start_paused = true)]
+async fn dns_server_on_the_loopback_address_refuses_only_a_new_node() {
+    let (bench, hosts, _) = machines().await;
+    let hcl = config(&[FIRST], VERSION);
+    set_dns_servers(&hosts[1], &["127.0.0.1", "::1"]);
+    assert_refused(&bench, &hcl, &["/etc/resolv.conf on infra1 names 127.0.0.1", "`resolvConf`"])
+        .await;
+    for input in [
+        r#"kubelet_configuration = { resolvConf = "/etc/upstream.conf" }"#,
+        r#"node_registration = { cp0 = { kubelet_flags = { resolv-conf = "/etc/upstream.conf" } } }"#,
+        r#"skip_phases = ["addon/coredns"]"#,
+    ] {
+        let found = warnings(&bench, &config(&[FIRST], &format!("{VERSION}\n{input}"))).await;
+        assert!(!found.contains("127.0.0.1"), "{input}: {found}");
+    }
+    set_dns_servers(&hosts[1], &["127.0.0.1", "10.0.0.2"]);
+    assert!(warnings(&bench, &hcl).await.contains("names 127.0.0.1"));
+    converge(&bench, &hcl).await;
+
+    set_dns_servers(&hosts[1], &["127.0.0.1"]);
+    hosts[1].world().files.remove(CONTAINERD);
+    converge(&bench, &hcl).await;
 }

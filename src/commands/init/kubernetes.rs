@@ -154,12 +154,13 @@ impl KubernetesArgs {
         let mut addresses: Vec<_> =
             machines.map(|machine| machine.address.to_canonical()).collect();
         addresses.extend(self.control_plane_endpoint.as_deref().and_then(address_in));
-        if let Some(subnets) = Subnets::choose(&addresses, routes) {
+        let nodes = self.machines().count();
+        if let Some(subnets) = Subnets::choose(&addresses, routes, nodes) {
             return Ok(subnets);
         }
         // Some networks send all private ranges to a gateway, whether or not they are in use.
         let attached: Vec<_> = routes.iter().filter(|route| route.is_attached).cloned().collect();
-        Subnets::choose(&addresses, &attached).ok_or_else(|| {
+        Subnets::choose(&addresses, &attached, nodes).ok_or_else(|| {
             let detail =
                 "The hosts' networks cover all private ranges. No configuration was written.";
             Diagnostic::error("No subnet is free for pods", detail)

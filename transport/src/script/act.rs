@@ -76,9 +76,9 @@ fn extra_timeout(op: &Op) -> u64 {
         Op::DaemonReload => RELOAD_LIMIT + 10,
         Op::RemoveTree { .. } | Op::KeepCopy { .. } | Op::Validate { .. } | Op::Chown { .. } => 120,
         // Allows for updating the package lists and waiting for the package manager's lock.
-        Op::InstallPackages { .. } | Op::RemovePackages { .. } => {
-            3 * (PACKAGES_LIMIT + PACKAGES_LOCKED)
-        }
+        Op::InstallPackages { .. }
+        | Op::InstallKernelModules { .. }
+        | Op::RemovePackages { .. } => 3 * (PACKAGES_LIMIT + PACKAGES_LOCKED),
         Op::HoldPackages { .. } => PACKAGES_LIMIT + PACKAGES_LOCKED,
         Op::PullImage { .. } | Op::TestPod { .. } => IMAGE_LIMIT + 10,
         Op::Run { limit, .. } => limit.as_secs() + 10,
@@ -167,6 +167,7 @@ impl<'a> Writer<'a> {
             Op::KeepCopy { copy, .. } => [&**copy].into(),
             Op::Chown { paths, .. } => paths.iter().map(String::as_str).collect(),
             Op::InstallPackages { .. }
+            | Op::InstallKernelModules { .. }
             | Op::RemovePackages { .. }
             | Op::HoldPackages { .. }
             | Op::PullImage { .. } => system.collect(),
@@ -295,6 +296,13 @@ impl<'a> Writer<'a> {
             }
             Op::InstallPackages { packages } => {
                 format!("install {PACKAGES_LIMIT} {} {}", self.path(PROXY_FILE), sh::join(packages))
+            }
+            Op::InstallKernelModules { modules } => {
+                let proxy_file = self.path(PROXY_FILE);
+                format!(
+                    "install_kernel_modules {PACKAGES_LIMIT} {proxy_file} {}",
+                    sh::join(modules)
+                )
             }
             Op::HoldPackages { packages, is_held } => {
                 let verb = if *is_held { "hold" } else { "unhold" };

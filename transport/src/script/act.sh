@@ -342,6 +342,16 @@ install() (
     (apt "$l" install --allow-downgrades -- "$@") >/dev/null && exit
     apt "$l" update && apt "$l" install --allow-downgrades -- "$@"
 )
+# Like `install`, for the package that has the kernel modules after $2. Without a version, dnf would
+# choose the package of the newest kernel, which may not be the one that runs.
+install_kernel_modules() (
+    l=$1
+    use_proxy_in "$2"
+    shift 2
+    modprobe --dry-run --quiet --all -- "$@" >/dev/null 2>&1 && exit
+    attempt "$l" dnf -qy install "kernel-modules-extra-$(uname -r)" && exit
+    fail "$failure_kind" "$e${NL}If no repository has this kernel any more, run \`dnf upgrade kernel\` and reboot."
+)
 uninstall() {
     l=$1
     shift

@@ -18,7 +18,7 @@ use quorate_engine::world::{
 
 use super::{
     Answer, Request, Scripts, body, decode, evidence, facts, inventory, mounts, process_settings,
-    readers,
+    readers, unit_reload,
 };
 use crate::machine::Answers;
 use crate::{error, path, sh};
@@ -115,6 +115,11 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::Connections { to } => {
                 let words = to.iter().flat_map(|(host, port)| [host.clone(), port.to_string()]);
                 evidence.push(format!("connections {index} {}", sh::join(words)));
+            }
+            Query::Tunnel { proxy: (host, port), authorization, to } => {
+                let request = evidence::tunnel_request(to, authorization.as_ref());
+                let words = sh::join([host, &port.to_string(), &request]);
+                evidence.push(format!("answer {index} tunnel {words}"));
             }
             Query::Firewalls => evidence.push(format!("answer {index} firewalls")),
             Query::Executable { name } => {
@@ -248,6 +253,8 @@ struct ScriptOutput<'a> {
     unit_error: Option<String>,
     /// The drop-ins that override a unit's command or environment.
     overrides: Vec<&'a str>,
+    /// The files of units that have changed since systemd's last reload.
+    changed_unit_files: Vec<&'a str>,
     packages: BTreeMap<&'a str, &'a str>,
     processes: Vec<(usize, u32)>,
     /// The queries whose user exists.
@@ -358,6 +365,7 @@ impl<'a> ScriptOutput<'a> {
                     "@packages" => found.packages.extend(installed_package(line)),
                     "@units" if line.is_empty() => found.unit(&mut unit),
                     "@units" => unit.push(line),
+                    "@changed" => found.changed_unit_files.push(line),
                     "@overrides" => found.overrides.push(line),
                     _ if found.line(section, line, root).is_some() => {}
                     _ => found.error_lines.push(line),
@@ -528,6 +536,7 @@ impl<'a> ScriptOutput<'a> {
             }
             Query::Connections { to } => Ok(self
                 .parsed(index, |text| Reply::Connections(evidence::connections(text, to.len())))),
+            Query::Tunnel { .. } => Ok(self.parsed(index, evidence::tunnel_response)),
             Query::Firewalls => {
                 Ok(self.parsed(index, |text| Reply::Firewalls(evidence::firewalls(text))))
             }
@@ -582,6 +591,19 @@ impl<'a> ScriptOutput<'a> {
         }
     }
 
+    fn needs_reload(&self, name: &str, files: &[&str]) -> bool {
+        let is_flagged = |name: &str| {
+            self.units.get(name).and_then(|unit| unit.get("NeedDaemonReload")) == Some(&"yes")
+        };
+        if !is_flagged(name) {
+            return false;
+        }
+        if !is_flagged(unit_reload::UNIT_WITHOUT_FILES) {
+            return true;
+        }
+        self.changed_unit_files.iter().any(|path| unit_reload::is_own_edit(path, name, files))
+    }
+
     fn unit_reply(&self, host: &str, name: &str) -> Result<Reply, WorldError> {
         let unit = match (self.units.get(name), &self.unit_error) {
             (Some(unit), _) => unit,
@@ -596,13 +618,14 @@ impl<'a> ScriptOutput<'a> {
         }
         let fragment = Some(get("FragmentPath")).filter(|path| !path.is_empty());
         let drop_ins = get("DropInPaths").split_whitespace();
-        let files = fragment.into_iter().chain(drop_ins.clone());
+        let files: Vec<&str> = fragment.into_iter().chain(drop_ins.clone()).collect();
+        let needs_reload = self.needs_reload(name, &files);
         let overrides = drop_ins.filter(|path| self.overrides.contains(path));
         Ok(Reply::Unit(UnitReply {
             active: get("ActiveState").to_owned(),
             enabled: get("UnitFileState").to_owned(),
-            needs_reload: get("NeedDaemonReload") == "yes",
-            files: files.map(str::to_owned).collect(),
+            needs_reload,
+            files: files.into_iter().map(str::to_owned).collect(),
             overrides: overrides.map(str::to_owned).collect(),
         }))
     }

@@ -152,11 +152,24 @@ other_owner() {
         ! -user "$3" ! -perm /022 -printf %u -quit 2>/dev/null)
     [ -z "$a" ] || printf 'v %s %s\n' "$1" "$(printf %s "$a" | base64 -w 0)"
 }
+# Prints those of the files "$@" that were written after systemd began its last reload.
+written_since_reload() { find -L "$@" -maxdepth 0 -newer /run/systemd/systemd-units-load 2>/dev/null; }
+# Prints the files of the units "$@" that have changed since that reload: the loaded ones, which the
+# properties in $s name, and new drop-ins.
+changed_unit_files() {
+    for f in $(printf '%s\n' "$s" | sed -nE 's/^(FragmentPath|DropInPaths)=//p'); do
+        if [ -e "$f" ]; then written_since_reload "$f"; else printf '%s\n' "$f"; fi
+    done
+    for f in "$@"; do written_since_reload "/etc/systemd/system/$f.d"/*.conf; done
+}
+# init.scope has no files, so it shows whether NeedDaemonReload is set for all units.
 units() {
     if [ -d /run/systemd/system ] && command -v systemctl >/dev/null; then
         s=$(systemctl show -p Id,LoadState,ActiveState,UnitFileState,NeedDaemonReload,FragmentPath,DropInPaths \
-            -- "$@" 2>&1 </dev/null)
-        printf '@units\n%s\n\n@status %s\n@overrides\n' "$s" "$?"
+            -- init.scope "$@" 2>&1 </dev/null)
+        printf '@units\n%s\n\n@status %s\n@changed\n' "$s" "$?"
+        case $s in *NeedDaemonReload=yes*) changed_unit_files "$@" ;; esac
+        printf '@overrides\n'
         set --
         while [ "$s" != "${s#*DropInPaths=}" ]; do
             s=${s#*DropInPaths=}

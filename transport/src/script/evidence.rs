@@ -1,8 +1,12 @@
 //! Parses what `evidence.sh` prints: lines that each begin with a key.
 
+use std::cmp::Reverse;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use quorate_engine::world::{Connection, EndedRun, Ending, Firewall, RunningProcess, Runs, Stall};
+use quorate_engine::world::{
+    Connection, Content, EndedRun, Ending, Firewall, OpenFiles, Reply, RunningProcess, Runs, Stall,
+};
 
 use super::fields::Fields;
 use super::formats::firewalls::{of_iptables, of_nftables};
@@ -26,7 +30,23 @@ pub(super) fn runs(text: &str) -> Runs {
         }),
         is_looping: fields.last("looping").is_some(),
         kubelet_line: fields.last("kubelet"),
+        open_files: open_files(&fields),
     }
+}
+
+fn open_files(fields: &Fields<'_>) -> Option<OpenFiles> {
+    let limit = fields.number("file_limit")?;
+    let lines = fields.all("connections");
+    let mut connections: Vec<_> = lines.iter().filter_map(|line| counted_address(line)).collect();
+    connections.sort_by_key(|&(count, address)| (Reverse(count), address));
+    Some(OpenFiles { limit, connections })
+}
+
+/// Parses a line of `uniq -c`, such as `   361 [::ffff:10.0.0.9]`.
+fn counted_address(line: &str) -> Option<(u32, IpAddr)> {
+    let (count, address) = line.trim().split_once(' ')?;
+    let address: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+    Some((count.parse().ok()?, address.to_canonical()))
 }
 
 fn process(text: &str) -> Option<RunningProcess> {
@@ -88,6 +108,24 @@ pub(super) fn connections(text: &str, count: usize) -> Vec<Connection> {
     (0..count).map(outcome).collect()
 }
 
+/// Returns the request with which a client asks its proxy for a tunnel (RFC 9110, 9.3.6).
+pub(super) fn tunnel_request(to: &str, authorization: Option<&Content>) -> String {
+    let mut request = format!("CONNECT {to} HTTP/1.1\r\nHost: {to}\r\n");
+    if let Some(login) = authorization.and_then(Content::bytes) {
+        request += &format!("Proxy-Authorization: {}\r\n", String::from_utf8_lossy(login));
+    }
+    request + "\r\n"
+}
+
+/// Parses the first line of the proxy's response, such as `HTTP/1.1 403 Forbidden`.
+pub(super) fn tunnel_response(line: &str) -> Reply {
+    let status = line.strip_prefix("HTTP/").and_then(|rest| rest.split_whitespace().nth(1));
+    match status.and_then(|status| status.parse().ok()) {
+        Some(status) => Reply::Http { status, body: [].into() },
+        None => Reply::Absent,
+    }
+}
+
 /// Returns the firewall manager that is active, or else each chain that can block a connection.
 pub(super) fn firewalls(text: &str) -> Vec<Firewall> {
     let fields = Fields(text);
@@ -122,6 +160,15 @@ mod tests {
             let last = runs(&format!("ended -1\n{fields}")).last.unwrap();
             assert_eq!((last.ending, last.ago), (expected, Duration::ZERO), "{fields}");
         }
+    }
+
+    #[test]
+    fn client_with_the_most_connections_comes_first() {
+        let text = "file_limit 512\nconnections       4 10.0.0.7\nconnections 1 run this\n\
+                    connections     361 [::ffff:10.0.0.9]\n";
+        let connections = vec![(361, [10, 0, 0, 9].into()), (4, [10, 0, 0, 7].into())];
+        assert_eq!(runs(text).open_files, Some(OpenFiles { limit: 512, connections }));
+        assert_eq!(runs("process running 5\n").open_files, None);
     }
 
     #[test]

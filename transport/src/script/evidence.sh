@@ -18,9 +18,21 @@ condition_of() (
     if [ -n "$before" ] && sleep 1 && waiting "$1" | grep -qxF "$before"; then echo blocked && exit; fi
     echo running
 )
-# Prints the last lines of a log that may be about a problem, each after the key $1.
+# Prints the limit of open files of process $1, and how many connections it has with each address,
+# if it is within 150 of that limit. etcd accepts no client beyond that (`reservedInternalFDNum` in
+# server/embed/etcd.go).
+open_files() {
+    limit=$(sed -n 's/^Max open files *\([0-9][0-9]*\).*/\1/p' "/proc/$1/limits")
+    [ -n "$limit" ] && [ $(($(ls -U "/proc/$1/fd" | wc -l) + 150)) -ge "$limit" ] || return 0
+    echo "file_limit $limit"
+    ss -Htnp state connected | grep -F "pid=$1," | sed -E 's/^([^ ]+ +){4}([^ ]+):[0-9]+ .*/\2/' |
+        sort | uniq -c | keyed connections
+}
+# Prints the last lines of a log that may be about a problem, each after the key $1. The kubelet of
+# a worker without a directory for static pods says so all the time, which would crowd out the rest.
 problems() {
     grep -avE ' I \| | INFO: |^\{"level":"(info|debug)"|^([^ {]+\(.*|[[:space:]].*|goroutine .*|created by .*)?$' |
+        grep -avF '"Unable to read config path" err="path does not exist, ignoring"' |
         tail -n 60 | shortened | sed "s/^/$1 /"
 }
 # Prints the log of invocation $2 of unit $1. Passes the other arguments to journalctl.
@@ -134,7 +146,10 @@ runs() {
         now=$(date +%s) executable=$(printf %.15s "$4")
         if [ -n "$5" ]; then pid=$(holders "$1" "$5"); else pid=$(host_processes "$4"); fi
         pid=${pid##*[ /]}
-        if [ -n "$pid" ] && age=$(age_of "$pid"); then echo "process $(condition_of "$pid") $age"; fi
+        if [ -n "$pid" ] && age=$(age_of "$pid"); then
+            echo "process $(condition_of "$pid") $age"
+            open_files "$pid"
+        fi
         echo "unit $(systemctl show --value -p ActiveState -- "$2")"
         if [ -n "$3" ]; then runs_of_pod "$2" "$3"; else runs_of_unit "$2"; fi
     ) 2>/dev/null </dev/null | base64 -w 0
@@ -159,6 +174,12 @@ connections() {
         wait
     ) 2>/dev/null </dev/null | base64 -w 0
     printf '\n'
+}
+# Sends the request $3 to the proxy at host $1 and port $2, and prints the first line of its
+# response. The request may have a password, so it is no argument of a process.
+tunnel() {
+    printf %s "$3" | timeout $((5 * SCALE)) bash --norc -c \
+        'exec 3<>"/dev/tcp/$0/$1" && cat >&3 && read -r -n 200 line <&3 && echo "$line"' "$1" "$2"
 }
 # Prints the states of the firewall managers, and the rules for local traffic. kube-proxy can have
 # megabytes of others.

@@ -1,6 +1,8 @@
 //! Parses the output of `inventory.sh`.
 
-use quorate_engine::world::{Inventory, PackageManager, ProxyVariables, RunningContainerd};
+use quorate_engine::world::{
+    Inventory, PackageManager, ProxyVariables, Resolver, RunningContainerd,
+};
 
 use super::fields::Fields;
 use super::formats::containerd::Config;
@@ -21,6 +23,9 @@ pub(super) fn parse(text: &str, tools: &[String], modules: &[String]) -> Invento
     Inventory {
         cpus: fields.number("cpus"),
         memory_mib: memory_kib.and_then(|kib| (kib / 1024).try_into().ok()),
+        disk_mib: fields.number("disk_mib"),
+        cgroup_controllers: cgroup_controllers(&fields),
+        resolver: resolver(&fields),
         product_uuid: fields.last("product_uuid"),
         package_manager: match fields.all("package_manager").first().map(String::as_str) {
             Some("apt-get") => Some(PackageManager::Apt),
@@ -41,6 +46,34 @@ pub(super) fn parse(text: &str, tools: &[String], modules: &[String]) -> Invento
             kube_proxy_images: fields.all("image"),
         }),
     }
+}
+
+/// Reads `cgroup.controllers`, or else the table in `/proc/cgroups`, whose last column is 1 for an
+/// enabled controller (cgroups(7)).
+fn cgroup_controllers(fields: &Fields<'_>) -> Option<Vec<String>> {
+    if let Some(line) = fields.last("cgroup_v2") {
+        let names = line.strip_prefix("controllers:")?.split_whitespace();
+        return Some(names.map(str::to_owned).collect());
+    }
+    let rows = fields.all("cgroup_v1");
+    if rows.is_empty() {
+        return None;
+    }
+    let enabled = rows.iter().filter(|row| row.split_whitespace().last() == Some("1"));
+    Some(enabled.filter_map(|row| row.split_whitespace().next()).map(str::to_owned).collect())
+}
+
+/// Chooses the file as kubeadm does on each node, which bypasses the local stub of systemd-resolved
+/// (`mutateResolverConfig` in cmd/kubeadm/app/componentconfigs).
+fn resolver(fields: &Fields<'_>) -> Resolver {
+    let (path, key) = match fields.last("resolved").as_deref() {
+        Some("active" | "activating") => ("/run/systemd/resolve/resolv.conf", "resolved_conf"),
+        Some(_) => ("/etc/resolv.conf", "resolv_conf"),
+        None => return Resolver::default(),
+    };
+    // A link-local address ends with its interface.
+    let server = |line: &String| line.split_whitespace().nth(1)?.split('%').next()?.parse().ok();
+    Resolver { path, servers: fields.all(key).iter().filter_map(server).collect() }
 }
 
 /// Reads lines of `NAME=VALUE`. A password is dropped here, so that no message or file can get it.
@@ -80,6 +113,33 @@ mod tests {
         let values: Vec<&str> = variables.values.values().map(String::as_str).collect();
         assert_eq!(values, ["http://proxy:3128", "http://proxy:3128", "localhost,10.0.0.0/8"]);
         assert!(variables.has_login);
+    }
+
+    #[test]
+    fn disabled_cgroup_controller_is_left_out() {
+        let v1 = "cgroup_v1 #subsys_name\thierarchy\tnum_cgroups\tenabled\n\
+                  cgroup_v1 cpu\t1\t14\t1\ncgroup_v1 memory\t0\t1\t0\n";
+        for (text, expected) in [
+            ("cgroup_v2 controllers: cpuset cpu io pids\n", Some("cpuset cpu io pids")),
+            ("cgroup_v2 controllers: \n", Some("")),
+            (v1, Some("cpu")),
+            ("", None),
+        ] {
+            let controllers = parse(text, &[], &[]).cgroup_controllers;
+            assert_eq!(controllers.map(|names| names.join(" ")).as_deref(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn stub_of_systemd_resolved_counts_only_while_that_is_off() {
+        for (state, expected) in [("active", "10.0.0.2"), ("inactive", "127.0.0.53")] {
+            let text = format!(
+                "resolved {state}\nresolv_conf nameserver 127.0.0.53\n\
+                 resolved_conf nameserver\t10.0.0.2 # from DHCP\n"
+            );
+            let expected: std::net::IpAddr = expected.parse().unwrap();
+            assert_eq!(parse(&text, &[], &[]).resolver.servers, [expected]);
+        }
     }
 
     #[test]

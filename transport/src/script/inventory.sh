@@ -3,6 +3,16 @@ proxy_variables() { grep -aiE '^(export +)?(https?|no)_proxy=' | keyed "$1"; }
 inventory() {
     nproc | keyed cpus
     sed -n 's/^MemTotal: *\([0-9]*\) kB/memory_kib \1/p' /proc/meminfo
+    nearest /var/lib/containerd
+    df -B 1M --output=size -- "$p" | tr -d ' ' | keyed disk_mib
+    if [ -f /sys/fs/cgroup/cgroup.controllers ]; then
+        printf 'cgroup_v2 controllers: %s\n' "$(cat /sys/fs/cgroup/cgroup.controllers)"
+    else
+        keyed cgroup_v1 </proc/cgroups
+    fi
+    systemctl is-active systemd-resolved | keyed resolved
+    grep -a ^nameserver /etc/resolv.conf | keyed resolv_conf
+    grep -a ^nameserver /run/systemd/resolve/resolv.conf | keyed resolved_conf
     [ -e /run/systemd/container ] || keyed product_uuid </sys/class/dmi/id/product_uuid
     for f in apt-get dnf; do
         if command -v "$f" >/dev/null; then echo "package_manager $f"; fi

@@ -16,6 +16,7 @@ mod mounts;
 mod process_settings;
 mod readers;
 pub(super) mod start;
+mod unit_reload;
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -261,7 +261,7 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn expected(&self, stored: Value) -> Value {
-        attrs::with(&stored, self.runner_of(&stored).expected())
+        attrs::with(&stored, self.runner_of(&stored).expected(&stored))
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {

@@ -119,7 +119,7 @@ pub trait Runner: fmt::Debug + Send + Sync {
     fn seen(&self, object: &Value, replies: &[Reply]) -> Vec<(&'static str, Value)>;
 
     /// Returns the volatile attributes that [`Runner::seen`] finds for a healthy member.
-    fn expected(&self) -> Vec<(&'static str, Value)> {
+    fn expected(&self, _stored: &Value) -> Vec<(&'static str, Value)> {
         Vec::new()
     }
 

@@ -3,20 +3,14 @@
 //! Nothing listens yet, so a closed port counts as reachable: the kernel answers it with a reset,
 //! and a firewall with silence or an ICMP error.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::host_checks::Proposed;
-use quorate_engine::world::{
-    Connection, Host, Look, PROXY_FILE, Query, Reply, Requirement, join_all,
-};
+use quorate_engine::world::{Connection, Host, Look, Query, Reply, Requirement, join_all};
 
-use super::machine::{self, Machine};
 use crate::kubeadm::resource::readiness::API_SERVER_PORT;
 
 const KUBELET_PORT: u16 = 10250;
-const HTTPS_PORT: u16 = 443;
 
 /// A node whose host responds. One that is off would look like a firewall.
 pub struct Peer<'a> {
@@ -118,109 +112,4 @@ async fn try_from(look: &dyn Look, source: &Peer<'_>, peers: &[Peer<'_>]) -> Fin
         }
     }
     findings
-}
-
-/// Returns the URL of the proxy through which the runtime of a machine pulls after a plan.
-pub fn planned_proxy(objects: &[Proposed<'_>], machine: &Machine) -> Option<String> {
-    if !machine::has_managed_runtime(objects, &machine.host) {
-        return Some(machine.inventory.containerd.as_ref()?.proxy.for_https()?.to_owned());
-    }
-    let is_proxy_file = |object: &&Proposed<'_>| {
-        crate::attrs::text(object.after, "path") == Some(PROXY_FILE)
-            && Host::of_object(object.after).as_ref() == Some(&machine.host)
-    };
-    let content = objects.iter().find(is_proxy_file)?.after.attr("content")?.bare().as_str()?;
-    content.lines().find_map(|line| line.strip_prefix("https_proxy=")).map(str::to_owned)
-}
-
-/// A machine that pulls images.
-pub struct Puller<'a> {
-    /// What it reports.
-    pub machine: &'a Machine,
-    /// Where the images of Kubernetes are, such as `registry.k8s.io`.
-    pub repository: &'a str,
-    /// The registries of the manifests, such as `ghcr.io`.
-    pub other_registries: &'a BTreeSet<String>,
-    /// The URL of its runtime's proxy. It may have a password.
-    pub proxy: Option<String>,
-}
-
-/// Warns about machines that cannot reach their registry. It is no error, because the runtime may
-/// have a mirror, or get the images in another way.
-pub async fn to_registries(look: &dyn Look, pullers: &[Puller<'_>]) -> Option<Diagnostic> {
-    let results = join_all(pullers.iter().map(|puller| puller.failure(look))).await;
-    let rows: BTreeSet<String> = results.into_iter().flatten().collect();
-    if rows.is_empty() {
-        return None;
-    }
-    let rows: String = rows.iter().map(|row| format!("\n  - {row}")).collect();
-    let detail = format!("The apply fails unless these machines get their images otherwise:{rows}");
-    let help = "Behind a proxy, set `proxy` in the module `host-preparation`. For a private \
-                registry, set `imageRepository` in `cluster_configuration`, and edit the images of \
-                the manifests. Ignore this if the runtime has a mirror.";
-    Some(Diagnostic::warning("Registry is unreachable", detail).help(help))
-}
-
-impl Puller<'_> {
-    async fn failure(&self, look: &dyn Look) -> Option<String> {
-        let Machine { host, inventory, .. } = self.machine;
-        let mut images = inventory.containerd.iter().flat_map(|found| &found.kube_proxy_images);
-        // Whoever preloads those of Kubernetes does so with the others too.
-        if images.any(|image| image.starts_with(self.repository)) {
-            return None;
-        }
-        let to: Vec<(String, u16)> = match &self.proxy {
-            Some(url) => vec![socket_of(url, default_port(url))?],
-            None => {
-                let names =
-                    self.other_registries.iter().map(String::as_str).chain([self.repository]);
-                let sockets = names.filter_map(|name| socket_of(name, HTTPS_PORT));
-                BTreeSet::from_iter(sockets).into_iter().collect()
-            }
-        };
-        let replies = look.ask(host, vec![Query::Connections { to: to.clone() }]).await.ok()?;
-        let [Reply::Connections(attempts)] = &replies[..] else { return None };
-        let failed = to.iter().zip(attempts).filter(|(_, attempt)| **attempt != Connection::Open);
-        let failed: Vec<&str> = failed.map(|((name, _), _)| name.as_str()).collect();
-        if failed.is_empty() {
-            return None;
-        }
-        let what = if self.proxy.is_some() { "its proxy".to_owned() } else { failed.join(" or ") };
-        let has_unused_proxy = self.proxy.is_none() && inventory.proxy.for_https().is_some();
-        let hint =
-            if has_unused_proxy { ". Its logins have a proxy, but its runtime none" } else { "" };
-        Some(format!("{host} cannot connect to {what}{hint}"))
-    }
-}
-
-fn default_port(url: &str) -> u16 {
-    if url.starts_with("https:") { HTTPS_PORT } else { 80 }
-}
-
-/// Returns the host and the port of a URL, or of a repository such as `registry:5000/kubernetes`.
-fn socket_of(location: &str, default_port: u16) -> Option<(String, u16)> {
-    let rest = location.split_once("://").map_or(location, |(_, rest)| rest);
-    let authority = rest.rsplit('@').next()?.split('/').next()?;
-    let (host, port) = match authority.rsplit_once(':') {
-        Some((host, port)) if !port.ends_with(']') => (host, port.parse().ok()?),
-        _ => (authority, default_port),
-    };
-    Some((host.trim_matches(['[', ']']).to_owned(), port))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn socket_has_no_login_and_no_path() {
-        for (location, host, port) in [
-            ("registry.k8s.io", "registry.k8s.io", 443),
-            ("registry:5000/kubernetes", "registry", 5000),
-            ("http://ada:a/b@proxy:3128/", "proxy", 3128),
-            ("http://[fd00::1]", "fd00::1", 443),
-        ] {
-            assert_eq!(socket_of(location, 443), Some((host.to_owned(), port)));
-        }
-    }
 }

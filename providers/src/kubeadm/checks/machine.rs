@@ -7,6 +7,7 @@ use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Inventory, Look, PackageManager, Query, Reply, WantContent};
 
+use super::resolver::{self, ResolverUse};
 use crate::attrs;
 use crate::host::leftovers::KubeadmFiles;
 use crate::host::runtime::{self, PLUGINS_DIR};
@@ -21,6 +22,12 @@ use crate::kubeadm::spec::keys::{CA, CA_KEY};
 /// cmd/kubeadm/app/constants: `ControlPlaneNumCPU` and `ControlPlaneMem`)
 const MIN_CPUS: u32 = 2;
 const MIN_MEMORY_MIB: u32 = 1700;
+/// What kubeadm requires with either version of cgroups (k8s.io/system-validators:
+/// `DefaultSysSpec`).
+const CGROUP_CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
+/// Beside the system, a node has its images and two copies of the binaries, and a control plane node
+/// up to 1.1 GB of audit log and the snapshots. The kubelet wants 15% of the disk to stay free.
+const SMALL_DISK_GIB: u32 = 12;
 /// The commands of `host_kernel`, each with its package for apt and for dnf.
 const KERNEL_TOOLS: [(&str, &str, &str); 3] = [
     ("modprobe", "kmod", "kmod"),
@@ -63,6 +70,8 @@ pub struct Expectations<'a> {
     pub ca: Option<&'a str>,
     /// True if the configuration has the manifest of a CNI.
     pub declares_cni: bool,
+    /// What the DNS servers of the machine mean for it.
+    pub resolver: ResolverUse,
 }
 
 impl Machine {
@@ -114,6 +123,8 @@ impl Machine {
             found.extend(self.other_network(expected));
         }
         found.extend(readiness.judge(None).err().map(|refusal| refusal.diagnostic));
+        found.extend(resolver::check(&self.host, &self.inventory.resolver, expected.resolver));
+        found.extend(self.small_disk_warning());
         found.extend(self.selinux_warning());
         found
     }
@@ -196,7 +207,7 @@ impl Machine {
     }
 
     fn lasting_problems(&self, expected: &Expectations<'_>) -> Vec<String> {
-        let mut problems = Vec::new();
+        let mut problems = Vec::from_iter(self.missing_cgroup_controllers(expected.node));
         if expected.node.is_control_plane {
             problems.extend(self.too_few_cpus(expected.node));
             problems.extend(self.too_little_memory(expected.node));
@@ -235,6 +246,41 @@ impl Machine {
         })
     }
 
+    /// Raspberry Pi OS boots without the memory controller.
+    fn missing_cgroup_controllers(&self, node: &NewNode) -> Option<String> {
+        let enabled = self.inventory.cgroup_controllers.as_ref()?;
+        let is_missing = |name: &&str| !enabled.iter().any(|enabled| enabled == name);
+        let missing: Vec<&str> = CGROUP_CONTROLLERS.into_iter().filter(is_missing).collect();
+        if missing.is_empty() || !node.needs(WaivableCheck::CgroupsOfKubeadm) {
+            return None;
+        }
+        let options: Vec<String> =
+            missing.iter().map(|name| format!("cgroup_enable={name}")).collect();
+        Some(format!(
+            "it lacks the cgroup controller {}: remove any `cgroup_disable` from the kernel's \
+             command line, or on a Raspberry Pi add `{}` to /boot/firmware/cmdline.txt, and reboot",
+            missing.join(" and "),
+            options.join(" ")
+        ))
+    }
+
+    fn small_disk_warning(&self) -> Option<Diagnostic> {
+        let size = self.inventory.disk_mib?;
+        if size >= SMALL_DISK_GIB * 1024 {
+            return None;
+        }
+        let detail = format!(
+            "The file system of /var/lib/containerd on {} has a size of {:.1} GiB. The kubelet \
+             evicts pods once it is 85% full.",
+            self.host,
+            f64::from(size) / 1024.0
+        );
+        let help = format!(
+            "Enlarge it to at least {SMALL_DISK_GIB} GiB, plus the size of your own images."
+        );
+        Some(Diagnostic::warning("Disk is small", detail).help(help))
+    }
+
     /// Returns the advice to install one of two lists of packages.
     fn install(&self, for_apt: &str, for_dnf: &str) -> String {
         match self.inventory.package_manager {
@@ -257,6 +303,10 @@ impl Machine {
 
     fn missing_modules(&self) -> Option<String> {
         if self.inventory.missing_modules.is_empty() {
+            return None;
+        }
+        // `host_kernel` installs that package.
+        if self.facts.facts.has_package_of_extra_modules() {
             return None;
         }
         let advice =
@@ -338,8 +388,9 @@ impl Machine {
             "SELinux is enforcing on {}. Quorate leaves it on, but is not tested with it.",
             self.host
         );
-        let help = "Install container-selinux. If a program is denied, `ausearch -m avc` shows it. \
-                    kubeadm's own guide sets SELinux to permissive.";
+        let help = "If the apply fails, `ausearch -m avc` shows whether a program was denied, such \
+                    as haproxy, the node's proxy to the API servers. Then run `setenforce 0` and \
+                    set SELINUX=permissive in /etc/selinux/config, as kubeadm's own guide does.";
         Some(Diagnostic::warning("SELinux is untested", detail).help(help))
     }
 }

@@ -2,5 +2,7 @@
 
 pub mod connections;
 pub mod machine;
+pub mod registries;
+pub mod resolver;
 pub mod subnets;
 pub mod upgrade;

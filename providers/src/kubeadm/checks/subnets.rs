@@ -13,6 +13,7 @@ use quorate_engine::world::Host;
 use crate::host::routes::Route;
 use crate::kubeadm::resource::cluster::{Captured, ControlPlaneAttrs};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::pod_ranges::{IPV4_NODE_PREFIX, IPV6_NODE_PREFIX};
 
 const PODS: &str = "networking.podSubnet";
 const SERVICES: &str = "networking.serviceSubnet";
@@ -22,6 +23,10 @@ const DEFAULT_SERVICES: IpNet = IpNet::new_assert(IpAddr::V4(Ipv4Addr::new(10, 9
 const IPV4_RANGES: [&str; 5] =
     ["10.244.0.0/14", "172.20.0.0/14", "172.24.0.0/13", "10.0.0.0/8", "100.64.0.0/10"];
 const IPV6_RANGES: [&str; 2] = ["fd00:10:244::/48", "fdc7:10:244::/48"];
+/// The pod subnet is permanent, so it gets room for this many times the first nodes, and for no
+/// fewer than [`MIN_NODES`].
+const GROWTH: usize = 4;
+const MIN_NODES: usize = 256;
 /// The beginnings of the names of interfaces that a CNI leaves on a machine that has been a node.
 /// `*` and `lo` have the blackhole routes.
 const CNI_INTERFACES: [&str; 12] = [
@@ -49,32 +54,36 @@ pub struct Subnets {
 }
 
 impl Subnets {
-    /// Chooses subnets in the family of the first of the `addresses`. They contain none of them,
-    /// and overlap no route. Returns `None` if no private range has room.
-    pub fn choose(addresses: &[IpAddr], routes: &[Route]) -> Option<Subnets> {
+    /// Chooses subnets for a number of `nodes`, in the family of the first of the `addresses`. They
+    /// contain none of them, and overlap no route. Returns `None` if no private range has room.
+    pub fn choose(addresses: &[IpAddr], routes: &[Route], nodes: usize) -> Option<Subnets> {
         let mut taken: Vec<IpNet> = addresses.iter().copied().map(IpNet::from).collect();
         taken.extend(routes.iter().filter(|route| !is_of_cni(route)).map(|route| route.network));
+        let room = nodes.saturating_mul(GROWTH).max(MIN_NODES).checked_next_power_of_two()?;
+        let node_bits = u8::try_from(room.ilog2()).ok()?;
         if addresses.first()?.is_ipv6() {
-            let mut free = free_subnets(&IPV6_RANGES, 56, &taken);
-            let pods = free.next()?;
+            let prefix = IPV6_NODE_PREFIX.checked_sub(node_bits)?;
+            let pods = free_subnet(&IPV6_RANGES, prefix, &taken)?;
+            taken.push(pods);
             // kubeadm refuses a Service subnet with more than 20 bits for addresses.
-            return Some(Subnets { pods, services: free.next()?.subnets(112).ok()?.next() });
+            let services = free_subnet(&IPV6_RANGES, 56, &taken)?.subnets(112).ok()?.next();
+            return Some(Subnets { pods, services });
         }
         let is_default_free = !taken.iter().any(|network| overlap(network, &DEFAULT_SERVICES));
         taken.push(DEFAULT_SERVICES);
-        let mut free = free_subnets(&IPV4_RANGES, 16, &taken);
-        let pods = free.next()?;
+        let pods = free_subnet(&IPV4_RANGES, IPV4_NODE_PREFIX.checked_sub(node_bits)?, &taken)?;
         if is_default_free {
             return Some(Subnets { pods, services: None });
         }
-        Some(Subnets { pods, services: Some(free.find(|subnet| *subnet != pods)?) })
+        taken.push(pods);
+        Some(Subnets { pods, services: Some(free_subnet(&IPV4_RANGES, 16, &taken)?) })
     }
 }
 
-fn free_subnets(ranges: &[&str], prefix: u8, taken: &[IpNet]) -> impl Iterator<Item = IpNet> {
+fn free_subnet(ranges: &[&str], prefix: u8, taken: &[IpNet]) -> Option<IpNet> {
     let ranges = ranges.iter().filter_map(|range| range.parse::<IpNet>().ok());
-    let subnets = ranges.filter_map(move |range| range.subnets(prefix).ok()).flatten();
-    subnets.filter(move |subnet| !taken.iter().any(|network| overlap(network, subnet)))
+    let mut subnets = ranges.filter_map(|range| range.subnets(prefix).ok()).flatten();
+    subnets.find(|subnet| !taken.iter().any(|network| overlap(network, subnet)))
 }
 
 fn overlap(first: &IpNet, second: &IpNet) -> bool {
@@ -180,7 +189,21 @@ mod tests {
             let network = network.parse().unwrap();
             let route = Route { network, interface: interface.into(), is_attached: false };
             let expected = Subnets { pods: pods.parse().unwrap(), services: services.parse().ok() };
-            assert_eq!(Subnets::choose(&[address.parse().unwrap()], &[route]), Some(expected));
+            assert_eq!(Subnets::choose(&[address.parse().unwrap()], &[route], 3), Some(expected));
+        }
+    }
+
+    #[test]
+    fn chosen_pod_subnet_has_room_to_grow() {
+        for (address, nodes, pods) in [
+            ("10.0.0.6", 64, "10.244.0.0/16"),
+            ("10.0.0.6", 65, "10.244.0.0/15"),
+            ("10.0.0.6", 303, "172.24.0.0/13"),
+            ("10.0.0.6", 1003, "10.16.0.0/12"),
+            ("fd00::6", 303, "fd00:10:244::/53"),
+        ] {
+            let chosen = Subnets::choose(&[address.parse().unwrap()], &[], nodes).unwrap();
+            assert_eq!(chosen.pods.to_string(), pods);
         }
     }
 }

@@ -6,6 +6,7 @@ mod manifests;
 mod node_names;
 mod other_workers;
 mod package;
+mod pod_ranges;
 mod preparation;
 mod removal;
 mod required_programs;
@@ -86,6 +87,7 @@ impl Machines for RollingMachines {
                     planner.prepare_release_switches(object);
                     planner.upgrade_nodes(object);
                     planner.name_other_workers(object);
+                    planner.check_pod_ranges(object);
                 }
                 "kubeadm_join" => {
                     planner.register_again(object);

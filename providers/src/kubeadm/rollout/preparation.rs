@@ -24,7 +24,9 @@ pub(super) fn prerequisites(plan: &PlannedChanges<'_>) -> Vec<Prerequisite> {
 
 fn proxies_before_packages(plan: &PlannedChanges<'_>) -> Vec<Prerequisite> {
     let changes = || plan.objects.iter().filter_map(|object| object.apply);
-    let installs = |step: &Step| matches!(step.op, Op::InstallPackages { .. });
+    let installs = |step: &Step| {
+        matches!(step.op, Op::InstallPackages { .. } | Op::InstallKernelModules { .. })
+    };
     let mut prerequisites = Vec::new();
     for (needs, file) in
         changes().filter(|(_, it)| attrs::text(&it.after, "path") == Some(PROXY_FILE))

@@ -12,7 +12,8 @@ pub const ENDPOINT: &str = "127.0.0.1:7445";
 pub const UNIT: &str = "quorate-api-proxy.service";
 /// What to do if it does not reach an API server.
 pub const HELP: &str = "That is the node's own proxy. See `systemctl status quorate-api-proxy` \
-    there, and check that the node can reach port 6443 of the control plane nodes.";
+    there, and check that the node can reach port 6443 of the control plane nodes. If the \
+    proxy logs \"Permission denied\", SELinux blocks it, and `setenforce 0` lets it connect.";
 
 /// Returns true if the nodes of a `kubeadm_cluster` have the proxy.
 pub fn is_used_by(cluster: &Value) -> bool {

@@ -11,5 +11,6 @@ pub(crate) mod keys;
 pub(crate) mod local_etcd;
 pub mod node_host;
 pub(crate) mod paths;
+pub mod pod_ranges;
 pub(crate) mod registration;
 pub(crate) mod version;

@@ -428,7 +428,8 @@ impl ReportedNode {
 
     /// Completes the node's health from the list of all `objects`.
     async fn add_object(&mut self, look: &dyn Look, objects: &[NodeObject]) {
-        let object = objects.iter().find(|object| object.name == self.object_name());
+        let name = self.object_name().to_owned();
+        let object = objects.iter().find(|object| object.name == name);
         let Ok(NodeReport { health, .. }) = &mut self.report else { return };
         health.add_object(object);
         // A kubelet that does not work has its own evidence.
@@ -436,7 +437,7 @@ impl ReportedNode {
             && !health.works(NodePart::Node)
             && let Some(verdict) = health.parts.get_mut(&NodePart::Node)
         {
-            health::explain_node(look, &self.host, verdict).await;
+            health::explain_node(look, &self.host, &name, verdict).await;
         }
     }
 

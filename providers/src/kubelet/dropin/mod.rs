@@ -99,6 +99,10 @@ impl Resource for KubeletDropin {
         Seen::Present(attrs::with(&seen, texts.into_iter().chain([unit])))
     }
 
+    fn expected(&self, stored: Value) -> Value {
+        attrs::with(&stored, [Inputs::unit(Inputs::of(&stored).unit().map(unit::as_loaded))])
+    }
+
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         if !request.renew
             && let Some(kept) = keep_existing::keep(request, &[])

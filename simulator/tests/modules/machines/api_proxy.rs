@@ -8,6 +8,8 @@ use serde_json::Value as Json;
 
 use super::shared::config;
 use super::{Cluster, NONE, assert_fails};
+use crate::control_plane::read;
+use crate::new_machines::set_distribution;
 use crate::nodes::{finding, status};
 use crate::{NOW, registry_with_builtins, text};
 
@@ -115,4 +117,19 @@ async fn kubeconfig_has_a_context_for_each_node_and_starts_with_one_that_answers
     // The address of a fake host is its name.
     assert_eq!(config["clusters"][2]["cluster"]["server"], "https://cp0:6443");
     assert_eq!(config["clusters"][2]["cluster"]["tls-server-name"], "kubernetes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_is_started_unconfined_where_selinux_may_enforce() {
+    let cluster = Cluster::shared().await;
+    let hcl = config(&["cp0", "cp1", "cp2"]);
+    set_distribution(&cluster.host("cp0"), "rocky");
+    set_distribution(&cluster.host("cp1"), "ubuntu");
+    cluster.apply(&hcl).await.unwrap();
+    for (name, command) in [("cp0", "/usr/bin/env /usr/sbin/haproxy"), ("cp1", "/usr/sbin/haproxy")]
+    {
+        let unit = read(&cluster.host(name), &format!("/etc/systemd/system/{UNIT}"));
+        assert!(unit.contains(&format!("ExecStart={command} ")), "{unit}");
+        assert_eq!(cluster.host(name).world().starts[UNIT], 1);
+    }
 }

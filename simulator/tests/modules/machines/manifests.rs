@@ -1,10 +1,12 @@
 //! The manifests of the README's cluster, and the checks that end its first apply.
 
 use quorate_engine::scope::PlanOptions;
+use quorate_engine::world::{Connection, Reply};
 use serde_json::json;
 
 use super::shared::config;
 use super::{Cluster, NONE, assert_fails};
+use crate::nodes::set_fact;
 use crate::text;
 
 const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
@@ -147,5 +149,52 @@ async fn mistakes_are_refused_before_any_host_changes() {
         (hcl.replace("encryption_keys", with_user), "set host_user"),
     ] {
         assert_fails(cluster.warnings(&hcl).await, &[expected]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn proxy_is_asked_for_each_registry() {
+    let proxy = r#"proxy = { https_proxy = "http://ada:hush@proxy:3128", no_proxy = "NO_PROXY" }"#;
+    let hcl = config(&THREE).replace("runc_version", &format!("{proxy}\nrunc_version"));
+    for (status, no_proxy, expected) in [
+        (200, "localhost", None),
+        (403, "localhost", Some("the proxy of cp0 refuses ghcr.io with status 403")),
+        (403, "ghcr.io", None),
+        (407, "localhost", Some("the proxy of cp0 requires another login")),
+    ] {
+        let cluster = Cluster::empty();
+        for name in THREE {
+            set_fact(&cluster.host(name), "has_container_runtime", false.into());
+        }
+        cluster.simulation.kubernetes(|kubernetes| {
+            for name in THREE {
+                let open = Reply::Connections(vec![Connection::Open]);
+                kubernetes.replies.push((name, r#"[["proxy",3128]]"#, open));
+            }
+            let refusal = Reply::Http { status, body: [].into() };
+            kubernetes.replies.push(("cp0", "ghcr.io:443", refusal));
+        });
+        let found = cluster.warnings(&hcl.replace("NO_PROXY", no_proxy)).await.unwrap();
+        assert_eq!(found.contains("Registry is unreachable"), expected.is_some(), "{found}");
+        assert!(found.contains(expected.unwrap_or_default()) && !found.contains("hush"), "{found}");
+    }
+}
+
+/// <https://github.com/flannel-io/flannel/issues/1509>
+#[tokio::test(start_paused = true)]
+async fn node_without_a_pod_range_is_refused_only_if_it_is_new_and_has_flannel() {
+    let for_two = |names: &[&str]| config(names).replace("10.244.0.0/16", "10.244.0.0/23");
+    let other_cni = |names: &[&str]| for_two(names).replace("/flannel:", "/other:");
+    let lack = "would have 3 nodes, but `networking.podSubnet` has address ranges for 2";
+    let cluster = Cluster::empty();
+    assert_fails(cluster.warnings(&for_two(&THREE)).await, &[lack, "Choose a larger subnet"]);
+    cluster.apply(&for_two(&THREE[..2])).await.unwrap();
+    assert_fails(cluster.warnings(&for_two(&THREE)).await, &[lack, "cannot change"]);
+    assert!(cluster.warnings(&other_cni(&THREE)).await.unwrap().contains(lack));
+
+    cluster.apply(&other_cni(&THREE)).await.unwrap();
+    for names in [THREE, ["cp1", "cp2", "cp3"]] {
+        let found = cluster.warnings(&for_two(&names)).await.unwrap();
+        assert!(!found.contains("address ranges"), "{found}");
     }
 }

@@ -133,7 +133,7 @@ impl Runner for Kubelet {
         seen
     }
 
-    fn expected(&self) -> Vec<(&'static str, Value)> {
+    fn expected(&self, _stored: &Value) -> Vec<(&'static str, Value)> {
         vec![Pod::has_test_pod(None)]
     }
 

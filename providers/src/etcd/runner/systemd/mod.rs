@@ -261,8 +261,9 @@ impl Runner for Systemd {
         user.into_iter().chain(unit).chain([bootstrap_guard::seen(replies.get(1))]).collect()
     }
 
-    fn expected(&self) -> Vec<(&'static str, Value)> {
-        vec![Running::is_inactive(None), Running::needs_reload(None)]
+    fn expected(&self, stored: &Value) -> Vec<(&'static str, Value)> {
+        let state = Running::state(Running::of(stored).state().map(unit::as_loaded));
+        vec![state, Running::is_inactive(None), Running::needs_reload(None)]
     }
 
     fn state(&self) -> Option<(&'static str, &'static str)> {

@@ -13,6 +13,7 @@ pub(crate) mod observe;
 pub(crate) mod probes;
 mod state;
 mod unfinished;
+mod unready_node;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -29,10 +30,11 @@ use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::ANONYMOUS_PROBES;
 use crate::kubeadm::spec::paths::ADMIN_CONF;
 
-pub(crate) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, explain_node, observe};
+pub(crate) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, observe};
 pub(crate) use self::state::NodeSigns;
 pub use self::state::NodeState;
 pub use self::unfinished::UnfinishedChanges;
+pub(crate) use self::unready_node::explain_node;
 
 /// How long a report in the API may still be about the previous process. The controller manager
 /// marks a silent node after 50 seconds (`--node-monitor-grace-period`).

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_engine::world::{Connection, Host, Look, Query, Reply, Runs, WorldError, join_all};
+use quorate_engine::world::{Connection, Query, Reply, Runs, WorldError, join_all};
 use quorate_transport::http::Endpoint;
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,7 @@ use crate::tls::Certificate;
 /// A file that marks a control plane node, even while its manifests are moved away.
 pub(crate) const CONTROLLER_MANAGER_CONF: &str = "/etc/kubernetes/controller-manager.conf";
 const SCHEDULER_CONF: &str = "/etc/kubernetes/scheduler.conf";
-const HOSTNAME: &str = "/proc/sys/kernel/hostname";
+pub(super) const HOSTNAME: &str = "/proc/sys/kernel/hostname";
 const CNI_DIR: &str = "/etc/cni/net.d";
 /// The files in that directory that a container runtime loads.
 const CNI_EXTENSIONS: [&str; 3] = [".conf", ".conflist", ".json"];
@@ -518,14 +518,6 @@ impl Observer {
             cause: has_exited.then_some(LastingCause::ExitsAsLeader),
             evidence: evidence::facts(&runs),
         })
-    }
-}
-
-/// Queries what the kubelet's host knows, for a node that is not ready although its kubelet runs.
-pub(crate) async fn explain_node(look: &dyn Look, host: &Host, verdict: &mut PartVerdict) {
-    let replies = look.ask(host, vec![evidence::query_of_kubelet()]).await;
-    if let Ok([Reply::Runs(runs)]) = replies.as_deref() {
-        evidence::explain(verdict, runs);
     }
 }
 

@@ -281,6 +281,11 @@ pub fn objects_of(object: &Value) -> Vec<Object> {
     manifest::parse(&ManifestAttrs::of(object).manifest().unwrap_or_default()).unwrap_or_default()
 }
 
+/// Returns true if these objects run Flannel.
+pub(crate) fn has_flannel(objects: &[Object]) -> bool {
+    objects.iter().flat_map(Object::images).any(|image| image.contains("/flannel:"))
+}
+
 /// Returns the object that a step applies.
 pub fn applied_by(step: &Step) -> Option<Object> {
     let Op::Call { request, .. } = &step.op else { return None };

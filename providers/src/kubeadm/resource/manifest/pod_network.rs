@@ -55,8 +55,7 @@ pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Objec
     let spread = "evict a CoreDNS pod if both share a node".to_owned();
     let cross =
         |(name, host): (&String, _)| request::ask(host, &NetworkQuery::CrossFrom(name.clone()));
-    let is_flannel =
-        objects.iter().flat_map(Object::images).any(|image| image.contains("/flannel:"));
+    let is_flannel = super::has_flannel(objects);
     vec![
         wait(Stage::NodesAreReady, "all nodes are ready", Vec::new(), START_LIMIT),
         Step::on(via, request::call(&SpreadDns {}, spread)),
