@@ -4,7 +4,8 @@
 # An error can quote the pull request, which must not become Markdown, HTML or a mention.
 def escape:
   gsub("(?<c>[\\\\`*_\\[\\]#|~$])"; "\\\(.c)") | gsub("&"; "&amp;") | gsub("<"; "&lt;") |
-  gsub(">"; "&gt;") | gsub("@"; "&#64;") | gsub("[\r\n]+"; "<br>");
+  gsub(">"; "&gt;") | gsub("(?<![A-Za-z0-9])@"; "@&#8203;") | gsub("@"; "&#64;") |
+  gsub("[\r\n]+"; "<br>");
 def names: map(.cluster | escape) | unique;
 def text: .[0].text[:1500] | escape;
 def named_text: "<b>\(names | join(", ")):</b> \(text)";

@@ -24,7 +24,7 @@ echo 'output "x" { value = file("|<!-- @all") }' >clusters/dev/eu/hostile.hcl
 sed -i 's/^version=.*/version=9.9.9/' .github/install
 commit "A new Quorate"
 fails runner review dev/eu
-shows '\\|&lt;!-- &#64;all'
+shows '\\|&lt;!-- &#64;&#8203;all'
 shows "^| .github/install | ..Access: The pipeline changes"
 undo
 

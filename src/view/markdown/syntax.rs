@@ -64,7 +64,25 @@ pub fn escape_wrappable(text: &str) -> String {
 
 fn escape_html(text: &str) -> String {
     let text = one_line(text).replace('&', "&amp;");
-    text.replace('<', "&lt;").replace('>', "&gt;").replace('@', "&#64;")
+    without_mentions(&text.replace('<', "&lt;").replace('>', "&gt;"))
+}
+
+/// Puts a zero-width space after each `@` that starts a word. GitHub finds mentions after it has
+/// decoded entities, so `&#64;` alone still notifies. (github/cmark-gfm, issue 181)
+///
+/// `root@host` is no mention, and stays as it is, so that it can be copied.
+fn without_mentions(text: &str) -> String {
+    let mut out = String::new();
+    let mut is_in_word = false;
+    for c in text.chars() {
+        match c {
+            '@' if is_in_word => out.push_str("&#64;"),
+            '@' => out.push_str("&#64;&#8203;"),
+            _ => out.push(c),
+        }
+        is_in_word = c.is_ascii_alphanumeric();
+    }
+    out
 }
 
 fn one_line(text: &str) -> String {

@@ -69,7 +69,8 @@ fn values_cannot_close_the_fence_or_the_section() {
     let object = create("host_file.a", file("h", "x\n```\n</details>\n@all\n````\n"), vec![]);
     let text = comment(&plan([object]), &[], COMMENT_LIMIT);
     assert!(text.contains("`````diff"), "{text}");
-    assert_eq!(escape("<b> @all `x` [l](u)"), "&lt;b&gt; &#64;all \\`x\\` \\[l\\](u)");
+    assert_eq!(escape("root@cp0 (@org/team)"), "root&#64;cp0 (&#64;&#8203;org/team)");
+    assert_eq!(escape("<b> @all `x` [l](u)"), "&lt;b&gt; &#64;&#8203;all \\`x\\` \\[l\\](u)");
     assert_eq!(escape("a\u{1b}[2J\n# b"), "a\\\\u001b\\[2J \\# b");
 }
 
@@ -165,5 +166,8 @@ fn long_word_cannot_push_the_access_out_of_view() {
 #[test]
 fn title_of_a_section_is_escaped_as_html() {
     let section = syntax::collapsed("a_b</summary>\n\n@all", "");
-    assert!(section.contains("<summary>a_b&lt;/summary&gt;  &#64;all</summary>"), "{section}");
+    assert!(
+        section.contains("<summary>a_b&lt;/summary&gt;  &#64;&#8203;all</summary>"),
+        "{section}"
+    );
 }
