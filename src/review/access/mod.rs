@@ -2,13 +2,14 @@
 //! who no longer can.
 //!
 //! The author of a change may want to hide it. So a setting counts as a change of access unless
-//! [`routine`] lists it, and no list of names or addresses is shortened.
+//! [`routine`] lists it, and no list of addresses, holders, images or grants is shortened.
 
 mod certificates;
 mod firewall;
 mod hosts;
 mod initial;
 mod listeners;
+mod manifests;
 mod resources;
 mod routine;
 mod sentences;
@@ -192,6 +193,9 @@ pub fn kubernetes_access(plan: &Plan) -> Vec<String> {
 fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
     if is_flannel_of_init(plan, comparison.object) {
         return Vec::new();
+    }
+    if let Some(lines) = manifests::access(comparison) {
+        return lines;
     }
     if let Some(whole) = resources::access(comparison) {
         return vec![whole];
