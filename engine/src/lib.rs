@@ -48,5 +48,5 @@ pub mod world;
 
 pub use quorate_language::{
     addr, advice, config, config_graph, context, digest, eval, functions, graph, payload, readable,
-    source, suggest, syntax, value,
+    source, suggest, syntax, text, value, yaml,
 };

@@ -59,6 +59,19 @@ variable "workers" {
     condition     = length(setsubtract(keys(var.workers), keys(var.nodes))) == length(var.workers)
     error_message = "A node cannot be both a worker and a control plane node."
   }
+  # `data "host"` and the nodes refuse these too, but their errors cannot point at this input.
+  validation {
+    condition     = !anytrue([for address in var.workers : can(regex("^[^:]*:[^:]*$|^\\[", address))])
+    error_message = "Write each address without a port or brackets. An SSH port belongs in your SSH configuration, or in a data.host in `hosts`."
+  }
+  validation {
+    condition     = !anytrue([for address in var.workers : can(regex("^([0-9]+[.])+0[0-9][0-9.]*$", address))])
+    error_message = "Write each IPv4 address without leading zeros: ssh would read 10.0.0.021 as 10.0.0.17."
+  }
+  validation {
+    condition     = alltrue([for name in keys(var.workers) : length(name) <= 63])
+    error_message = "A name is longer than the 63 characters that Kubernetes allows a node."
+  }
 }
 
 variable "node_registration" {
@@ -160,7 +173,7 @@ variable "manifests" {
   type        = map(string)
   default     = {}
   nullable    = false
-  description = "Kubernetes objects to apply, as a map from a name to YAML. Quorate never deletes one, and refuses Secrets. The manifest `cni` is the pod network: it comes first, and its first apply waits until pods can reach each other."
+  description = "Kubernetes objects to apply, as a map from a name to YAML. Quorate never deletes one, and refuses a Secret that has data. The manifest `cni` is the pod network: it comes first, and its first apply waits until pods can reach each other."
 }
 
 variable "encryption_keys" {

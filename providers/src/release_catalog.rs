@@ -14,7 +14,7 @@ pub const OUT_OF_SUPPORT: &str = "Kubernetes release is out of support";
 
 /// The embedded `releases.yaml`, which cites the source of each value.
 pub static RELEASES: LazyLock<Releases> =
-    LazyLock::new(|| serde_saphyr::from_str(include_str!("releases.yaml")).unwrap_or_default());
+    LazyLock::new(|| quorate_engine::yaml::read(include_str!("releases.yaml")).unwrap_or_default());
 
 /// What Quorate knows about the releases of etcd and Kubernetes.
 #[derive(Default, Deserialize)]

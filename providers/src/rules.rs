@@ -2,6 +2,8 @@
 //!
 //! [`Attr::validated_by`]: quorate_engine::provider::schema::Attr::validated_by
 
+use std::net::{Ipv4Addr, Ipv6Addr};
+
 use quorate_engine::value::Value;
 use quorate_transport::account;
 use quorate_transport::path::objection;
@@ -74,6 +76,53 @@ pub fn no_subdomain(value: &Value) -> Option<String> {
     Some(format!("`{name}` is not a lower-case RFC 1123 subdomain, such as a hostname"))
 }
 
+/// Validates the name of a node.
+pub fn no_node_name(value: &Value) -> Option<String> {
+    // The kubelet registers the name as the label `kubernetes.io/hostname` too, and the API server
+    // refuses a longer value. (k8s.io/apimachinery, pkg/util/validation: `LabelValueMaxLength`)
+    const MAX_LENGTH: usize = 63;
+    let name = value.as_str()?;
+    if name.len() > MAX_LENGTH {
+        return Some(format!("`{name}` is longer than the {MAX_LENGTH} characters of a node name"));
+    }
+    no_subdomain(value)
+}
+
+/// Validates the address of a machine.
+pub fn no_address(value: &Value) -> Option<String> {
+    objection_to_address(value.as_str()?)
+}
+
+/// Returns why a text is a mistyped address. Any name may be an alias in the SSH configuration.
+pub fn objection_to_address(address: &str) -> Option<String> {
+    // The zone of a link-local address follows a `%`.
+    let without_zone = address.split('%').next().unwrap_or(address);
+    if address.contains(':') && without_zone.parse::<Ipv6Addr>().is_err() {
+        return Some(format!(
+            "`{address}` is not an address or a host name. Write it without a port or brackets. \
+             An SSH port belongs in your SSH configuration, or in the `port` of a `data \"host\"`"
+        ));
+    }
+    // ssh reads 10.0.0.021 as 10.0.0.17, and 10.0.21 as 10.0.0.21, so it would reach a machine.
+    let is_numeric = address.chars().all(|letter| letter.is_ascii_digit() || letter == '.');
+    if is_numeric && address.contains('.') && address.parse::<Ipv4Addr>().is_err() {
+        return Some(format!(
+            "`{address}` is not an IPv4 address, which has four numbers up to 255 without leading \
+             zeros"
+        ));
+    }
+    None
+}
+
+/// Validates PEM certificates, which are stored and copied in plaintext.
+pub fn no_private_key(value: &Value) -> Option<String> {
+    value.as_str()?.contains("PRIVATE KEY-----").then(|| {
+        "it has a private key, and must have only certificates. If one file has both, extract the \
+         certificate with `openssl x509 -in FILE -out ca.crt`"
+            .to_owned()
+    })
+}
+
 /// True for an RFC 1123 subdomain: lower-case letters, digits, `-` and `.`.
 pub fn is_subdomain(name: &str) -> bool {
     let label = |label: &str| {
@@ -115,7 +164,14 @@ mod tests {
     #[test]
     fn values_that_could_inject_words_or_lines_are_rejected() {
         type Rule = fn(&Value) -> Option<String>;
-        let table: [(Rule, &[&str], &[&str]); 7] = [
+        let (longest, too_long) = ("w".repeat(63), "w".repeat(64));
+        let table: [(Rule, &[&str], &[&str]); 9] = [
+            (no_node_name, &["w0.example.org", &longest], &["W0", "w_0", &too_long]),
+            (
+                no_address,
+                &["10.0.0.21", "fd00::21", "fe80::1%eth0", "W0.example.org", "my_alias", "7"],
+                &["10.0.0.21:2222", "w0:22", "[fd00::21]", "10.0.0.021", "10.0.21", "10.0.0.256"],
+            ),
             (no_path, &["/a b/ü", "/x"], &["etc", "/a/../b", "/a\nb", "/a/", ""]),
             (
                 no_path_in_unit,

@@ -6,7 +6,7 @@ use std::path::{Component, Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args as ClapArgs;
-use quorate_engine::config::{MAX_FILE_SIZE, decode_utf8, is_hcl_file, read_text};
+use quorate_engine::config::{MAX_FILE_SIZE, decode_text, is_hcl_file, read_text};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::syntax;
 use similar::TextDiff;
@@ -127,7 +127,7 @@ fn input(diagnostics: &mut Diagnostics) -> Result<Arc<str>, Reported> {
     let read = io::stdin().lock().take(MAX_FILE_SIZE + 1).read_to_end(&mut bytes);
     let problem = match read {
         Ok(_) if bytes.len() as u64 <= MAX_FILE_SIZE => {
-            return decode_utf8(STDIN, bytes, diagnostics);
+            return decode_text(STDIN, &bytes, diagnostics);
         }
         Ok(_) => format!("it is larger than {} MiB", MAX_FILE_SIZE >> 20),
         Err(error) => error.to_string(),

@@ -260,7 +260,11 @@ impl KeyFile {
     fn read_from(path: &str) -> Result<Option<KeyFile>, Diagnostic> {
         match fs::read(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-            text => serde_json::from_slice(&text.map_err(unusable)?).map(Some).map_err(unusable),
+            bytes => {
+                let bytes = bytes.map_err(unusable)?;
+                let text = quorate_engine::text::decode(&bytes).map_err(unusable)?;
+                serde_json::from_str(&text).map(Some).map_err(unusable)
+            }
         }
     }
 }

@@ -28,4 +28,6 @@ pub mod readable;
 pub mod source;
 pub mod suggest;
 pub mod syntax;
+pub mod text;
 pub mod value;
+pub mod yaml;

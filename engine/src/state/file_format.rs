@@ -38,12 +38,14 @@ pub fn parse(text: &[u8], location: &str) -> Result<State, StoreError> {
     }
     let corrupt = |reason| StoreError::Corrupt { path: location.into(), reason, backup: None };
     let malformed = |error: serde_json::Error| corrupt(error.to_string());
-    if text.iter().all(u8::is_ascii_whitespace) {
+    // A signature covers the stored bytes, and is verified before this.
+    let text = crate::text::decode(text).map_err(|error| corrupt(error.to_string()))?;
+    if text.trim_ascii().is_empty() {
         return Err(corrupt("the file is empty".to_owned()));
     }
-    let head: Head = serde_json::from_slice(text).map_err(malformed)?;
+    let head: Head = serde_json::from_str(&text).map_err(malformed)?;
     match head.version {
-        Some(VERSION) => serde_json::from_slice(text).or_else(|error| {
+        Some(VERSION) => serde_json::from_str(&text).or_else(|error| {
             // What a newer Quorate wrote is not corrupt, and must not be replaced by a backup.
             head.quorate_version.check_not_newer(location)?;
             Err(malformed(error))

@@ -257,10 +257,14 @@ impl Settings {
         if is_pem(text) {
             return Ok(Some(text.as_bytes().to_vec()));
         }
-        std::fs::read(text).map(Some).map_err(|error| {
-            let reason = "is not inline PEM, and reading the file";
-            invalid_setting(name, format!("{reason} {text:?} failed: {error}"))
-        })
+        // The value is not shown, because it may be a private key in another form, such as Base64.
+        let unreadable = |error: &dyn std::fmt::Display| {
+            let reason = "is not inline PEM, and reading it as a file failed";
+            invalid_setting(name, format!("{reason}: {error}"))
+        };
+        let bytes = std::fs::read(text).map_err(|error| unreadable(&error))?;
+        let pem = quorate_engine::text::decode(&bytes).map_err(|error| unreadable(&error))?;
+        Ok(Some(pem.as_bytes().to_vec()))
     }
 
     /// Returns a setting as a number.

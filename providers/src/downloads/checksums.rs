@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::text;
+
 use crate::downloads::product::{Artifact, Release};
 
 /// The file that pins the checksums of a configuration's releases. It belongs in Git.
@@ -42,7 +44,7 @@ fn is_sha256(text: &str) -> bool {
 impl Checksums {
     /// Parses a list. The error does not quote the text, which could be any file.
     pub fn parse(bytes: &[u8]) -> Result<Checksums, String> {
-        let text = String::from_utf8_lossy(bytes);
+        let text = text::decode(bytes).map_err(|error| error.to_string())?;
         let mut sums = BTreeMap::new();
         for (line, number) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
             match line.split_whitespace().collect::<Vec<_>>()[..] {

@@ -25,6 +25,7 @@ use super::facts::Facts;
 use super::{recorded_facts, steps};
 use crate::attrs;
 use crate::attrs::typed::{Given, Names, attributes};
+use crate::rules::objection_to_address;
 
 /// Clock offsets are reported in whole minutes. A finer value would differ in every plan.
 const CLOCK_STEP_MS: i64 = 60_000;
@@ -116,6 +117,11 @@ fn check_address(config: &Inputs) -> Option<Refusal> {
     })
 }
 
+fn check_address_form(config: &Inputs) -> Option<Refusal> {
+    let address = config.address.known.as_ref()?.as_ref().filter(|text| is_ssh_word(text))?;
+    Some(invalid_host("address", format!("{}.", objection_to_address(address)?)))
+}
+
 fn check_port(config: &Value) -> Option<Refusal> {
     let port = config.attr(Names::<Inputs>::port)?.as_number()?;
     if port.as_i64().is_some_and(|port| (1..=65535).contains(&port)) {
@@ -145,7 +151,7 @@ impl DataSource for HostData {
 
     fn check(&self, config: &Value) -> Vec<Refusal> {
         let Ok(inputs) = Inputs::read(config) else { return Vec::new() };
-        let checks = [check_transport, check_address, check_required];
+        let checks = [check_transport, check_address, check_address_form, check_required];
         checks.iter().filter_map(|check| check(&inputs)).chain(check_port(config)).collect()
     }
 

@@ -40,7 +40,7 @@ impl Container {
 
     /// Returns the containers of a manifest. Text that is no pod has none.
     pub fn all(manifest: &str) -> Vec<Container> {
-        let pod: Json = serde_saphyr::from_str(manifest).unwrap_or_default();
+        let pod: Json = quorate_engine::yaml::read(manifest).unwrap_or_default();
         let spec = &pod["spec"];
         items(&spec["containers"]).map(|container| Container::of(spec, container)).collect()
     }

@@ -25,7 +25,8 @@ pub struct Encryption {
 impl Encryption {
     /// Parses and validates the `text` of a file. The parser's error could quote a key.
     pub fn parse(path: String, text: &str) -> Encryption {
-        Encryption { path, config: serde_saphyr::from_str(text).unwrap_or_default() }.validated()
+        Encryption { path, config: quorate_engine::yaml::read(text).unwrap_or_default() }
+            .validated()
     }
 
     /// Keeps only the fields of an `EncryptionConfiguration`, and nothing of any other document.

@@ -38,20 +38,21 @@ pub fn of_declared(yaml: &str) -> Option<Fields> {
 /// # Errors
 /// Says why the text is not a YAML mapping.
 pub(crate) fn parse_declared(yaml: &str) -> Result<Map<String, Json>, String> {
-    let map: Map<String, Json> = serde_saphyr::from_str(yaml).map_err(|error| error.to_string())?;
+    let map: Map<String, Json> =
+        quorate_engine::yaml::read(yaml).map_err(|error| error.to_string())?;
     Ok(without_nulls(map.into()).as_object().cloned().unwrap_or_default())
 }
 
 /// Returns the fields of a YAML document, or `None` if it is not a mapping.
 pub fn of_yaml(text: &str) -> Option<Fields> {
-    let document: Json = serde_saphyr::from_str(text).ok()?;
+    let document: Json = quorate_engine::yaml::read(text).ok()?;
     Some(of(document.as_object()?))
 }
 
 /// Returns the fields of a static pod, except for its metadata. The path of a flag is the flag,
 /// such as `--secure-port`. Text that is no pod has no fields.
 pub(crate) fn of_pod(manifest: &str) -> Fields {
-    let pod: Json = serde_saphyr::from_str(manifest).unwrap_or_default();
+    let pod: Json = quorate_engine::yaml::read(manifest).unwrap_or_default();
     let Some(mut spec) = pod["spec"].as_object().cloned() else { return Fields::new() };
     let Some(Json::Array(containers)) = spec.get_mut("containers") else { return of(&spec) };
     if containers.is_empty() {
@@ -173,7 +174,7 @@ mod tests {
     use super::*;
 
     fn fields(yaml: &str) -> Fields {
-        of(&serde_saphyr::from_str(yaml).unwrap())
+        of(&quorate_engine::yaml::read(yaml).unwrap())
     }
 
     #[test]

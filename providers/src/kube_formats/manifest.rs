@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
+use quorate_engine::yaml::{self, YamlError};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
@@ -65,6 +67,23 @@ impl Object {
         containers.filter_map(|container| container["image"].as_str())
     }
 
+    /// Returns true for a Secret that has more than a name and a type. Without data, a Secret is a
+    /// placeholder that a controller fills, as in MetalLB's manifest.
+    pub fn has_secret_data(&self) -> bool {
+        // Any other field counts, because a misspelled `stringData` is as secret as a correct one.
+        const WITHOUT_DATA: [&str; 5] = ["apiVersion", "immutable", "kind", "metadata", "type"];
+        // kubectl keeps a copy of the whole object here.
+        const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+        if self.id.kind != "Secret" || !self.id.group().is_empty() {
+            return false;
+        }
+        if !is_blank(&self.document["metadata"]["annotations"][LAST_APPLIED]) {
+            return true;
+        }
+        let mut fields = self.document.as_object().into_iter().flatten();
+        fields.any(|(name, value)| !WITHOUT_DATA.contains(&name.as_str()) && !is_blank(value))
+    }
+
     /// Returns what it grants, if it is a RoleBinding or a ClusterRoleBinding.
     pub fn role_binding(&self) -> Option<RoleBinding> {
         let named = |reference: &Json| {
@@ -76,6 +95,15 @@ impl Object {
         };
         let subjects = self.document.get("subjects")?.as_array()?.iter().map(named).collect();
         Some(RoleBinding { role: named(self.document.get("roleRef")?), subjects })
+    }
+}
+
+fn is_blank(value: &Json) -> bool {
+    match value {
+        Json::Null => true,
+        Json::String(text) => text.is_empty(),
+        Json::Object(entries) => entries.values().all(is_blank),
+        _ => false,
     }
 }
 
@@ -92,10 +120,8 @@ pub struct RoleBinding {
 /// # Errors
 /// Returns a sentence that says what is wrong, and where.
 pub fn parse(text: &str) -> Result<Vec<Object>, String> {
-    // kubectl reads `defaultMode: 0644` as an octal number.
-    let options = serde_saphyr::options! { legacy_octal_numbers: true };
-    let documents: Vec<Json> = serde_saphyr::from_multiple_with_options(text, options)
-        .map_err(|error| invalid_yaml(text, &error))?;
+    let text = &as_yaml_stream(text);
+    let documents = yaml::read_manifest(text).map_err(|error| invalid_yaml(text, &error))?;
     let mut objects = Vec::new();
     for (number, document) in (1..).zip(documents.into_iter().filter(|it| !it.is_null())) {
         add(document, &mut objects).map_err(|why| format!("Document {number} {why}."))?;
@@ -107,20 +133,75 @@ pub fn parse(text: &str) -> Result<Vec<Object>, String> {
     Ok(objects)
 }
 
-fn invalid_yaml(text: &str, error: &serde_saphyr::Error) -> String {
-    let mut detail = format!("This is not valid YAML: {}.", error.without_snippet());
-    let number = error.location().and_then(|location| usize::try_from(location.line()).ok());
-    if let Some((number, line)) = (1..).zip(text.lines()).find(|(at, _)| Some(*at) == number) {
-        detail += &format!("\nLine {number} of the manifest is: {}", line.trim());
+/// Rewrites the two forms that kubectl takes and YAML does not: JSON objects in a row, and a byte
+/// order mark at the start of each document, as in files that were joined with `cat`.
+/// (k8s.io/apimachinery, pkg/util/yaml/decoder.go: `YAMLOrJSONDecoder`)
+fn as_yaml_stream(text: &str) -> String {
+    match json_objects(text) {
+        Some(objects) => objects.join("\n---\n"),
+        None => text.replace("---\n\u{feff}", "---\n").replace("---\r\n\u{feff}", "---\r\n"),
     }
-    detail
+}
+
+/// Splits a text that consists of JSON objects.
+fn json_objects(text: &str) -> Option<Vec<&str>> {
+    let mut stream = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
+    let mut objects = Vec::new();
+    let mut start = 0;
+    while let Some(parsed) = stream.next() {
+        parsed.ok()?;
+        objects.push(text[start..stream.byte_offset()].trim());
+        start = stream.byte_offset();
+    }
+    objects.iter().all(|object| object.starts_with('{')).then_some(objects)
+}
+
+fn invalid_yaml(text: &str, error: &YamlError) -> String {
+    let detail = format!("This is not valid YAML: {error}.");
+    // The line could be the data of a Secret, which would be refused next.
+    if text.lines().any(|line| line.contains("kind") && line.contains("Secret")) {
+        return detail;
+    }
+    match (1..).zip(text.lines()).find(|(number, _)| Some(*number) == error.line) {
+        Some((number, line)) => {
+            format!("{detail}\nLine {number} of the manifest is: {}", line.trim())
+        }
+        None => detail,
+    }
+}
+
+/// Takes the items out of a list. An object such as an `IPAllowList` has no `items`, and is none.
+fn take_items(document: &mut Json) -> Option<Vec<Json>> {
+    let item_kind = document["kind"].as_str()?.strip_suffix("List")?.to_owned();
+    let mut items = match document.get_mut("items")? {
+        Json::Array(items) => std::mem::take(items),
+        Json::Null => Vec::new(),
+        _ => return None,
+    };
+    // The API leaves the type out of the items of a list such as `ConfigMapList`.
+    for item in items.iter_mut().filter_map(Json::as_object_mut) {
+        if !item_kind.is_empty() && !item.contains_key("kind") {
+            item.insert("kind".into(), item_kind.as_str().into());
+            item.entry("apiVersion").or_insert_with(|| document["apiVersion"].clone());
+        }
+    }
+    Some(items)
 }
 
 /// Adds the object of a document, or the items of a list.
 fn add(mut document: Json, objects: &mut Vec<Object>) -> Result<(), String> {
-    let is_list = document["kind"].as_str().is_some_and(|kind| kind.ends_with("List"));
-    if is_list && let Json::Array(items) = document["items"].take() {
+    if document.is_string() {
+        return Err("is plain text, and not an object. A manifest is the YAML itself, and not a \
+                    path or a URL. Save it beside the configuration, and read it with \
+                    file(\"NAME.yaml\")"
+            .to_owned());
+    }
+    if let Some(items) = take_items(&mut document) {
         return items.into_iter().try_for_each(|item| add(item, objects));
+    }
+    // Charts render this for an object without a namespace.
+    if let Some(Json::Object(metadata)) = document.get_mut("metadata") {
+        metadata.retain(|field, value| field != "namespace" || *value != "");
     }
     let required = |path| name_at(&document, path)?.ok_or_else(|| format!("has no {path}"));
     let id = ObjectRef {
@@ -162,6 +243,8 @@ pub fn registry_of(image: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const NAMESPACE: &str = "{apiVersion: v1, kind: Namespace, metadata: {name: a}}";
@@ -185,13 +268,76 @@ mod tests {
         for (second, expected) in [
             ("kind: Pod\n  name: b", "Line 4 of the manifest is: name: b"),
             ("{apiVersion: v1, kind: Pod}", "Document 2 has no metadata.name."),
-            ("text", "Document 2 has no apiVersion."),
+            ("a: b", "Document 2 has no apiVersion."),
+            ("extra.yaml", "read it with file("),
+            ("https://example.org/a.yaml", "not a path or a URL"),
             ("{apiVersion: v1, kind: Pod, metadata: {name: a/../b}}", "invalid metadata.name"),
             (NAMESPACE, "Namespace a is declared twice."),
         ] {
             let error = parse(&format!("{NAMESPACE}\n---\n{second}\n")).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
+    }
+
+    #[test]
+    fn ordinary_forms_give_the_same_object() {
+        let expected = parse(NAMESPACE).unwrap();
+        let comments = "  # old\n".repeat(33);
+        for text in [
+            format!("apiVersion: v1\nkind: Namespace\nmetadata:\n{comments}  name: a\n"),
+            NAMESPACE.replace("name: a", "name: b, name: a"),
+            NAMESPACE.replace("name: a", "name: a, namespace: ''"),
+            format!("# a\r\n---\r\n\u{feff}{NAMESPACE}\r\n"),
+            format!("{{kind: List, items: null}}\n---\n{NAMESPACE}"),
+            "{apiVersion: v1, kind: NamespaceList, items: [{metadata: {name: a}}]}".to_owned(),
+        ] {
+            assert_eq!(parse(&text).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn any_number_of_yaml_documents_or_json_objects_is_read() {
+        let object = |number| {
+            let metadata = json!({ "name": format!("a{number}") });
+            json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": metadata }).to_string()
+        };
+        let objects = Vec::from_iter((0..1025).map(object));
+        for separator in ["\n---\n", "\n", ""] {
+            assert_eq!(parse(&objects.join(separator)).unwrap().len(), 1025);
+        }
+    }
+
+    #[test]
+    fn object_whose_kind_ends_in_list_is_unchanged() {
+        let document =
+            json!({ "apiVersion": "a.org/v1", "kind": "IPAllowList", "metadata": { "name": "a" } });
+        assert_eq!(parse(&document.to_string()).unwrap()[0].document, document);
+    }
+
+    #[test]
+    fn only_a_secret_with_data_is_secret() {
+        let last_applied = "annotations: {kubectl.kubernetes.io/last-applied-configuration: x}";
+        for (metadata, fields, expected) in [
+            ("", "", false),
+            ("", "type: kubernetes.io/service-account-token", false),
+            ("", "data: {}, stringData: null", false),
+            ("", "data: {tls.key: ''}", false),
+            ("", "data: {a: eA==}", true),
+            ("", "stringData: {a: x}", true),
+            ("", "stringdata: {a: 1234}", true),
+            (last_applied, "", true),
+        ] {
+            let text = format!(
+                "{{apiVersion: v1, kind: Secret, metadata: {{name: a, {metadata}}}, {fields}}}"
+            );
+            assert_eq!(parse(&text).unwrap()[0].has_secret_data(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn invalid_line_of_a_secret_is_not_quoted() {
+        let error = parse("kind: Secret\nstringData:\n  password: hunter: 2\n").unwrap_err();
+        assert!(error.contains("line 3") && !error.contains("hunter"), "{error}");
     }
 
     #[test]

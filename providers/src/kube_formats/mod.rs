@@ -1,8 +1,8 @@
 //! Pure functions for Kubernetes release differences, file formats, and kubeadm and kubelet
 //! configuration: typed structs in, text out.
 //!
-//! This module does no I/O, reads no clock and does not depend on the engine. The resource types
-//! that write these files to hosts are built on top of it.
+//! This module does no I/O and reads no clock. Of the engine, it uses only the YAML reader. The
+//! resource types that write these files to hosts are built on top of it.
 
 pub mod container;
 pub(crate) mod duration;

@@ -34,7 +34,7 @@ const MAX_PARSED: usize = 256;
 pub enum PodError {
     /// The text is not a single YAML document.
     #[error("the manifest is not valid YAML: {0}")]
-    Yaml(#[source] Box<serde_saphyr::Error>),
+    Yaml(#[source] quorate_engine::yaml::YamlError),
     /// The document is not a pod, so the kubelet would reject it.
     #[error("the manifest is not a v1 Pod")]
     NotAPod,
@@ -108,8 +108,7 @@ impl ParsedPod {
     }
 
     fn from_yaml(text: &str) -> Result<Self, PodError> {
-        let document =
-            serde_saphyr::from_str(text).map_err(|error| PodError::Yaml(Box::new(error)))?;
+        let document = quorate_engine::yaml::read(text).map_err(PodError::Yaml)?;
         let Value::Object(mut pod) = without_nulls(document) else {
             return Err(PodError::NotAPod);
         };

@@ -235,7 +235,7 @@ b:
     #[test]
     fn output_round_trips() {
         let value = json!({"a b": ["", "x: y", "'", "\"", "\u{7f}\u{2028}\n", "ü", "0", "no"], "#": {"-": 1}});
-        let read: Value = serde_saphyr::from_str(&document(&value)).unwrap();
+        let read: Value = quorate_engine::yaml::read(&document(&value)).unwrap();
         assert_eq!(read, value);
     }
 }

@@ -405,7 +405,7 @@ fn use_contexts(config: &mut Json, nodes: &[NodeHost]) {
 
 /// Drops everything that could make kubectl run a command or read a local file.
 fn only_credentials(kubeconfig: &[u8]) -> Option<Json> {
-    let config: Json = serde_saphyr::from_str(str::from_utf8(kubeconfig).ok()?).ok()?;
+    let config: Json = quorate_engine::yaml::read(str::from_utf8(kubeconfig).ok()?).ok()?;
     let pick = |section: &Json, fields: [&str; 2]| -> Option<Json> {
         fields.into_iter().map(|field| Some((field, section[field].as_str()?))).collect()
     };

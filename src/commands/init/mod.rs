@@ -126,15 +126,14 @@ fn check_seal(context: &mut Context, settings: &Settings) {
         return;
     };
     if !path.exists() {
+        let path = Location::File(path).describe();
         let detail = format!(
-            "The \"seal\" block refers to the identity file {}, which does not exist. Without it, \
-             Quorate cannot sign with a CA in the state or read sensitive outputs.",
-            path.display()
+            "The \"seal\" block refers to the identity file {path}, which does not exist. Without \
+             it, Quorate cannot sign with a CA in the state or read sensitive outputs."
         );
         let help = format!(
-            "Copy the file there, create one with \"age-keygen -o {}\", or remove \"identity\" \
-             from the block to use your default identity.",
-            path.display()
+            "Copy the file there, create one with \"age-keygen -o {path}\", or remove \
+             \"identity\" from the block to use your default identity."
         );
         context.diagnostics.push(Diagnostic::warning("Identity not found", detail).help(help));
     }

@@ -1,15 +1,18 @@
 //! Locates the age identity that decrypts secrets.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::UnsealMethods;
 use quorate_engine::diag::Diagnostic;
-use quorate_providers::seal::Unsealer;
+use quorate_engine::text;
+use quorate_providers::seal::{Unsealer, is_sealed};
 use zeroize::Zeroizing;
 
 use super::{VARIABLE, read_secret};
 use crate::process::environment::Environment;
+
+const KEY_PREFIX: &str = "AGE-SECRET-KEY-";
 
 /// The location of an identity.
 #[derive(Clone)]
@@ -34,14 +37,14 @@ impl Location {
     /// Returns the location given by `QUORATE_IDENTITY`.
     pub fn given(environment: &Environment) -> Option<Location> {
         let given = environment.get(VARIABLE)?.to_string_lossy().into_owned();
-        // Paths appear in messages, so never treat a value that could contain a key as a path. The
-        // key may be preceded by comment lines.
-        let is_text = given.contains("AGE-SECRET-KEY-") || given.trim().contains('\n');
-        Some(if is_text {
-            Location::Text(Zeroizing::new(given))
-        } else {
-            Location::File(given.into())
-        })
+        // Paths appear in messages, and `init` creates the file, so never treat a value that could
+        // contain a key as a path.
+        if !could_be_key(Path::new(&given)) {
+            return Some(Location::File(given.into()));
+        }
+        // `$(cat identity.txt)` keeps a byte order mark.
+        let text = text::decode(given.as_bytes()).unwrap_or_default();
+        Some(Location::Text(Zeroizing::new(text.into_owned())))
     }
 
     /// Returns the identity file from the `seal` block.
@@ -53,6 +56,7 @@ impl Location {
     /// Describes the location for messages.
     pub fn describe(&self) -> String {
         match self {
+            Location::File(path) if could_be_key(path) => "(hidden, as it may be a key)".to_owned(),
             Location::File(path) => path.display().to_string(),
             Location::Text(_) => VARIABLE.to_owned(),
             Location::Nowhere => "nowhere".to_owned(),
@@ -62,9 +66,12 @@ impl Location {
     /// Loads the identity.
     pub fn unsealer(&self) -> Result<Unsealer, Box<Diagnostic>> {
         let text = self.find()?.ok_or_else(|| match self {
-            Location::File(path) => missing(&format!("Cannot find the file {}.", path.display())),
+            Location::File(_) => missing(&format!("Cannot find the file {}.", self.describe())),
             _ => missing("HOME is not set, so there is no default identity file."),
         })?;
+        if matches!(self, Location::Text(_)) && !text.contains(KEY_PREFIX) && !is_sealed(&text) {
+            return Err(neither_key_nor_file());
+        }
         let wrong = |error| {
             let detail = format!("The identity in {} cannot be used: {error}.", self.describe());
             let help = help!(
@@ -90,6 +97,31 @@ impl Location {
 /// Returns the default identity file, `~/.config/quorate/identity.txt`.
 pub fn default_file(environment: &Environment) -> Option<PathBuf> {
     Some(environment.config_home()?.join("quorate/identity.txt"))
+}
+
+/// Returns true if what was given as a path may be a secret key, in any encoding.
+fn could_be_key(path: &Path) -> bool {
+    // A key of 32 bytes takes 43 characters in Base64. A Git commit in a path has 40.
+    const SHORTEST_KEY: usize = 43;
+    let text = path.to_string_lossy();
+    if text.contains(KEY_PREFIX) || text.trim().contains('\n') {
+        return true;
+    }
+    // A name that exists on the disk is no secret, however long it is.
+    let existing = path.ancestors().find(|ancestor| ancestor.exists()).unwrap_or(Path::new(""));
+    let absent = path.strip_prefix(existing).unwrap_or(path).to_string_lossy();
+    let mut words = absent.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '+');
+    words.any(|word| word.len() >= SHORTEST_KEY)
+}
+
+fn neither_key_nor_file() -> Box<Diagnostic> {
+    let detail = format!(
+        "{VARIABLE} is neither an age identity nor the path of a file. Its value is not shown, \
+         because it may be a secret."
+    );
+    let help = "Set it to the line that starts with AGE-SECRET-KEY-1, or to the path of the \
+                identity file. If the identity is stored in Base64, decode it first.";
+    Box::new(Diagnostic::error("Invalid identity", detail).help(help))
 }
 
 fn missing(why: &str) -> Box<Diagnostic> {

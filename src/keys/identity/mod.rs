@@ -5,6 +5,7 @@
 mod keyring;
 mod location;
 
+use std::fmt::Display;
 use std::fs;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -15,6 +16,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Secrets;
 use quorate_engine::provider::Env;
 use quorate_engine::state::Recipients;
+use quorate_engine::text;
 use quorate_providers::seal::{SealError, Sealer, UnsealError, Unsealer, generate_identity};
 use zeroize::Zeroizing;
 
@@ -59,12 +61,27 @@ pub fn uses_default(settings: &Settings) -> bool {
 
 /// Reads an identity file. Returns `None` if it does not exist.
 fn read_secret(path: &Path) -> Result<Option<Zeroizing<String>>, Box<Diagnostic>> {
-    match fs::read_to_string(path) {
-        Ok(text) => Ok(Some(Zeroizing::new(text))),
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+    let failed = |reason: &dyn Display| {
+        format!("Reading {} failed: {reason}.", Location::File(path.to_owned()).describe())
+    };
+    let bytes = match fs::read(path) {
+        Ok(bytes) => Zeroizing::new(bytes),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
-            let detail = format!("Reading {} failed: {error}.", path.display());
-            Err(Box::new(Diagnostic::external("Cannot read the identity", detail)))
+            return Err(Box::new(Diagnostic::external("Cannot read the identity", failed(&error))));
+        }
+    };
+    // Without `--armor`, what age writes is not text.
+    if bytes.starts_with(b"age-encryption.org/") {
+        let error = Diagnostic::error("Invalid identity", failed(&"age has encrypted the file"));
+        let help = format!("Decrypt it for this shell: export {VARIABLE}=\"$(age -d FILE)\"");
+        return Err(Box::new(error.help(help)));
+    }
+    match text::decode(&bytes) {
+        Ok(text) => Ok(Some(Zeroizing::new(text.into_owned()))),
+        Err(malformed) => {
+            let error = Diagnostic::error("Invalid identity", failed(&malformed));
+            Err(Box::new(error.help("Save the file as UTF-8.")))
         }
     }
 }

@@ -22,7 +22,7 @@ fn names(setting: &str, path: &str) -> bool {
 }
 
 fn is_in_config(yaml: &str, path: &str) -> bool {
-    match serde_saphyr::from_str(yaml) {
+    match quorate_engine::yaml::read(yaml) {
         Ok(document) => is_in_document(&document, path),
         // The process has read an earlier version of the file. In doubt, the path is in use.
         Err(_) => yaml.contains(path),

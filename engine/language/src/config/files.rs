@@ -155,8 +155,7 @@ impl Source for DiskFiles {
             let reason = format!("it is larger than {} MiB", MAX_FILE_SIZE >> 20);
             return Err(FileError::Unreadable(path.to_owned(), reason));
         }
-        // An identity is recognized by its content, so that copies and links are refused too.
-        if bytes.split(|byte| *byte == b'\n').any(|line| line.starts_with(b"AGE-SECRET-KEY-1")) {
+        if contains_identity(&bytes) {
             let reason = "it contains an age identity".to_owned();
             return Err(FileError::Unreadable(path.to_owned(), reason));
         }
@@ -180,6 +179,18 @@ impl Files for DiskFiles {
     fn working_dir(&self) -> Option<Text> {
         Some(std::env::current_dir().ok()?.to_str()?.trim_end_matches('/').into())
     }
+}
+
+/// Recognizes an age identity by its content, so that copies and links are refused too.
+///
+/// This looks at the decoded text, because `file()` would return the key of a UTF-16 file as well.
+fn contains_identity(bytes: &[u8]) -> bool {
+    const KEY: &str = "AGE-SECRET-KEY-1";
+    // `filebase64()` also returns a file that is not text.
+    let text = crate::text::decode(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes));
+    // An identity file works with an indented key. In other files, that is part of a heredoc.
+    let first = text.lines().map(str::trim).find(|line| !line.is_empty() && !line.starts_with('#'));
+    first.into_iter().chain(text.lines()).any(|line| line.starts_with(KEY))
 }
 
 fn file_error(path: &str, error: &std::io::Error) -> FileError {

@@ -279,7 +279,7 @@ impl<'a> Loader<'a> {
         let mut texts = Vec::new();
         for file in files {
             let path = files::join(dir, &file);
-            match read_text(self.source, &path, self.diags) {
+            match read_source(self.source, &path, self.diags) {
                 Ok(text) => texts.push((path, text)),
                 Err(_) => self.complete = false,
             }
@@ -325,7 +325,17 @@ fn is_override(path: &str) -> bool {
     file == "override.hcl" || file.ends_with("_override.hcl")
 }
 
-/// Reads a file that must be valid UTF-8.
+/// Reads a file to evaluate. Its lines end with LF, however they were saved: a heredoc would
+/// otherwise carry the CRLF of a Git checkout to the hosts, and restart what reads it there.
+pub(super) fn read_source(
+    source: &dyn Source,
+    path: &str,
+    diags: &mut Diagnostics,
+) -> Result<Arc<str>, Reported> {
+    Ok(read_text(source, path, diags)?.replace("\r\n", "\n").into())
+}
+
+/// Reads a text file, with its own line endings.
 pub fn read_text(
     source: &dyn Source,
     path: &str,
@@ -335,20 +345,19 @@ pub fn read_text(
         let detail = format!("Failed to read a configuration file: {error}.");
         diags.error(Diagnostic::error("Unreadable file", detail))
     })?;
-    decode_utf8(path, bytes, diags)
+    decode_text(path, &bytes, diags)
 }
 
-/// Decodes `bytes` as UTF-8. `name` identifies the input in diagnostics.
-pub fn decode_utf8(
+/// Decodes the contents of a text file. `name` identifies it in diagnostics.
+pub fn decode_text(
     name: &str,
-    bytes: Vec<u8>,
+    bytes: &[u8],
     diags: &mut Diagnostics,
 ) -> Result<Arc<str>, Reported> {
-    String::from_utf8(bytes).map(Arc::from).map_err(|error| {
-        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = valid.iter().filter(|byte| **byte == b'\n').count() + 1;
-        let detail = format!("{name:?} is not valid UTF-8: line {line} contains invalid bytes.");
-        diags.error(Diagnostic::error("Invalid character encoding", detail))
+    crate::text::decode(bytes).map(Arc::from).map_err(|malformed| {
+        let detail = format!("In {name:?}, {malformed}.");
+        let error = Diagnostic::error("Invalid character encoding", detail);
+        diags.error(error.help("Save the file as UTF-8."))
     })
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 pub use files::{DiskFiles, MAX_FILE_SIZE, MemoryFiles, Source};
 pub use load::{
-    Builtins, decode_utf8, has_configuration, is_hcl_file, load, read_text, settings_of,
+    Builtins, decode_text, has_configuration, is_hcl_file, load, read_text, settings_of,
 };
 pub use required_version::RequiredVersion;
 pub use variables::{Missing, VarInputs, VarSource, root_values, values_of};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::decode::{Argument, Item, items};
-use super::load::read_text;
+use super::load::read_source;
 use super::{Config, Module, Source, Variable, constant, files};
 use crate::addr::ModulePath;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
@@ -320,7 +320,7 @@ fn arguments(
     sources: &mut Sources,
     diags: &mut Diagnostics,
 ) -> Result<Vec<Argument>, Reported> {
-    let text = read_text(source, path, diags)?;
+    let text = read_source(source, path, diags)?;
     let id = sources.add(path, text.clone());
     if path.ends_with(".json") {
         return from_json(&text, id).map_err(|diagnostic| diags.error(*diagnostic));

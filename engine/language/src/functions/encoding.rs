@@ -32,13 +32,8 @@ pub const TABLE: &[Function] = &[
         Ok(sha256_hex(call.text(0)?.as_bytes()).into())
     }),
     Function::new("yamldecode", TEXT, Shape::Any, |call| {
-        let json: Result<serde_json::Value, _> = serde_saphyr::from_str(call.text(0)?);
-        let json = json.map_err(|error| {
-            // Drop the source snippet that follows the first line.
-            let text = error.to_string();
-            let why = text.lines().next().unwrap_or_default();
-            FunctionError::at(0, format!("not valid YAML: {why}"))
-        })?;
+        let json = crate::yaml::read_value(call.text(0)?)
+            .map_err(|error| FunctionError::at(0, format!("not valid YAML: {error}")))?;
         Ok(Value::from(&json))
     }),
     Function::new("yamlencode", VALUE, Shape::String, |call| Ok(yaml::write(&call.args[0]).into())),

@@ -1,5 +1,6 @@
 //! Filesystem functions, which read from the run's file snapshot, and lexical path functions.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use base64::Engine as _;
@@ -54,8 +55,9 @@ fn unreadable(error: FileError) -> FunctionError {
 
 /// Returns the contents of the file named by the first argument, as a string.
 fn text(call: &Call) -> Result<String, FunctionError> {
-    String::from_utf8(bytes(call)?.to_vec()).map_err(|_| {
-        let why = "the contents are not valid UTF-8; use filebase64 to read binary files";
-        FunctionError::at(0, why)
+    let bytes = bytes(call)?;
+    crate::text::decode(&bytes).map(Cow::into_owned).map_err(|malformed| {
+        let remedy = "save the file as UTF-8, or use filebase64 to read a binary file";
+        FunctionError::at(0, format!("{malformed}; {remedy}"))
     })
 }

@@ -7,7 +7,7 @@ use crate::value::{Text, Value};
 /// Re-encodes YAML documents as `yamlencode` would, so that equivalent inputs compare equal.
 /// Returns `None` if a document is invalid or is neither a mapping nor a sequence.
 pub fn normalize_yaml(text: &str) -> Option<String> {
-    let documents: Vec<Json> = serde_saphyr::from_multiple(text).ok()?;
+    let documents = crate::yaml::read_values(text).ok()?;
     let is_collection = |json: &Json| json.is_object() || json.is_array();
     if documents.is_empty() || !documents.iter().all(is_collection) {
         return None;

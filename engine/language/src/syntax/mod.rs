@@ -25,6 +25,6 @@ pub(crate) use lexer::Lexer;
 pub use references::{Mention, Reference, references};
 pub use references::{each_reference, function_name};
 pub(crate) use token::Kind;
+pub use tree::parse_body;
 pub use tree::{Expr, parse_expression};
-pub use tree::{parse_body, without_bom};
 pub use unclosed::{is_unfinished, without_comments};

@@ -1,6 +1,5 @@
 //! Parses source text into syntax trees with normalized template literals.
 
-use std::borrow::Cow;
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -46,9 +45,8 @@ impl Expr {
 ///
 /// Template literals in the result are normalized, as in [`parse_expression`].
 pub fn parse_body(text: &str, source: SourceId) -> Result<Body, Box<Diagnostic>> {
-    let text = without_bom(text);
-    let mut body: Body = tree(&text, source, EntryPoint::Body)?;
-    Normalizer { text: &text }.visit_body_mut(&mut body);
+    let mut body: Body = tree(text, source, EntryPoint::Body)?;
+    Normalizer { text }.visit_body_mut(&mut body);
     Ok(body)
 }
 
@@ -60,14 +58,6 @@ pub fn parse_expression(text: &str, source: SourceId) -> Result<Expr, Box<Diagno
     let mut node: Expression = tree(text, source, EntryPoint::Expression)?;
     Normalizer { text }.visit_expr_mut(&mut node);
     Ok(Expr::new(source, node))
-}
-
-/// Replaces a byte order mark with spaces of the same length, so that spans stay valid.
-pub fn without_bom(text: &str) -> Cow<'_, str> {
-    match text.strip_prefix('\u{feff}') {
-        Some(rest) => Cow::Owned(format!("   {rest}")),
-        None => Cow::Borrowed(text),
-    }
 }
 
 /// Builds the syntax tree.
@@ -130,12 +120,6 @@ mod tests {
     fn parse_error(text: &str) -> (String, u32) {
         let problem = *parse_body(text, SOURCE).unwrap_err();
         (problem.detail, problem.span.unwrap().start)
-    }
-
-    #[test]
-    fn byte_order_mark_does_not_shift_spans() {
-        let body = parse_body("\u{feff}a = 1\n", SOURCE).unwrap();
-        assert_eq!(body.get_attribute("a").unwrap().key.span(), Some(3..4));
     }
 
     #[test]

@@ -39,6 +39,19 @@ pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
     for (index, machine) in machines.iter().enumerate() {
         let is_same = |other: &&Machine| other.id == machine.id && other.name() != machine.name();
         let Some(other) = machines[..index].iter().find(is_same) else { continue };
+        // Offline, the ID of a new machine is made up from its address, and must not be blamed.
+        let address = machine.host().address();
+        if address == other.host().address() {
+            let detail = format!(
+                "{} and {} are the same machine: both have the address {address}.",
+                other.name().unwrap_or_default(),
+                machine.name().unwrap_or_default(),
+            );
+            let help = "Correct the address of one host. If they really are one machine, give both \
+                        the same `name`.";
+            diagnostics.push(Diagnostic::error("Duplicate address", detail).help(help));
+            continue;
+        }
         let detail = format!(
             "{} and {} are the same machine: both have the machine-id {}.",
             other.name().unwrap_or_default(),

@@ -49,6 +49,6 @@ impl Snapshot {
 fn version_in(value: &[u8]) -> Option<String> {
     let config_map = Envelope::decode(value.strip_prefix(b"k8s\0")?).ok()?.object?;
     let cluster: Json =
-        serde_saphyr::from_str(config_map.data.get("ClusterConfiguration")?).ok()?;
+        quorate_engine::yaml::read(config_map.data.get("ClusterConfiguration")?).ok()?;
     cluster["kubernetesVersion"].as_str().map(str::to_owned)
 }

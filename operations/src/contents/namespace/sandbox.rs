@@ -342,7 +342,7 @@ impl Images {
     /// Reads the image in an API server's manifest. Any etcd can hold the keys, so this takes the
     /// one that the node is most likely to get: that of the members, or else kubeadm's default.
     pub(super) fn of(manifest: &str, member_image: Option<&str>) -> Option<Images> {
-        let pod: Json = serde_saphyr::from_str(manifest).ok()?;
+        let pod: Json = quorate_engine::yaml::read(manifest).ok()?;
         let api_server = pod["spec"]["containers"][0]["image"].as_str()?;
         let etcd = match member_image {
             Some(image) => image.to_owned(),
@@ -413,7 +413,7 @@ async fn node_encryption(
     let Reply::File(file) = reply else { return Ok(None) };
     let text = String::from_utf8_lossy(file.content.as_deref().unwrap_or_default());
     // The parser's message could quote a key.
-    Ok(Some(Encryption { path, config: serde_saphyr::from_str(&text).unwrap_or_default() }))
+    Ok(Some(Encryption { path, config: quorate_engine::yaml::read(&text).unwrap_or_default() }))
 }
 
 fn unknown_image(host: &Host) -> Diagnostic {

@@ -120,7 +120,7 @@ fn controlled() -> Json {
 
 fn manifests(export: &NamespaceExport) -> Vec<Json> {
     let documents = export.text.split("---\n").skip(1);
-    documents.map(|document| serde_saphyr::from_str(document).unwrap()).collect()
+    documents.map(|document| quorate_engine::yaml::read(document).unwrap()).collect()
 }
 
 fn references(export: &NamespaceExport) -> String {

@@ -77,7 +77,7 @@ pub(crate) fn restart_marker(runner: &dyn Runner, seen: &Value) -> Option<String
     match runner.kind() {
         RunnerKind::Systemd => texts.find_map(systemd::restart_marker),
         RunnerKind::Kubelet => {
-            let pod: serde_json::Value = serde_saphyr::from_str(texts.next()?).ok()?;
+            let pod: serde_json::Value = quorate_engine::yaml::read(texts.next()?).ok()?;
             pod["metadata"]["annotations"][TRUSTED_CAS_ANNOTATION].as_str().map(str::to_owned)
         }
     }

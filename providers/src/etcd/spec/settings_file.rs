@@ -153,7 +153,7 @@ fn typed(flag: &Arg) -> Value {
 
 /// Reads only the keys that etcd reads, so that adoption does not activate a misplaced key.
 fn read_yaml(text: &str) -> BTreeMap<String, String> {
-    let document: Value = serde_saphyr::from_str(text).unwrap_or_default();
+    let document: Value = quorate_engine::yaml::read(text).unwrap_or_default();
     let read = |flag: &str| {
         let (section, key) = yaml_key(flag);
         let value = section.map_or(&document, |section| &document[section]).get(key)?;

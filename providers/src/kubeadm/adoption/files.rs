@@ -57,7 +57,7 @@ pub enum AdoptedFile {
 
 impl AdoptedFile {
     fn of(text: String) -> AdoptedFile {
-        let document: Json = serde_saphyr::from_str(&text).unwrap_or_default();
+        let document: Json = quorate_engine::yaml::read(&text).unwrap_or_default();
         let has_public_kind = PUBLIC_KINDS.iter().any(|kind| document["kind"] == *kind);
         // Only the first document was parsed, and a key can hide in a comment.
         let has_more = text.contains("\n---") || text.contains("PRIVATE KEY");
@@ -133,7 +133,7 @@ fn host_path(container: &Container, path: &str) -> Option<String> {
 /// Returns the paths in a configuration or a kubeconfig, which is in `directory`.
 fn files_named_in(text: &str, directory: &str) -> Vec<String> {
     let mut paths = Vec::new();
-    let mut pending: Vec<Json> = vec![serde_saphyr::from_str(text).unwrap_or_default()];
+    let mut pending: Vec<Json> = vec![quorate_engine::yaml::read(text).unwrap_or_default()];
     while let Some(value) = pending.pop() {
         match value {
             Json::Array(elements) => pending.extend(elements),

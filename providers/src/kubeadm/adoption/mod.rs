@@ -246,7 +246,8 @@ async fn read(look: &dyn Look, host: &Host, path: &str) -> Result<String, String
 }
 
 fn parse(yaml: &str) -> Result<Map<String, Json>, String> {
-    serde_saphyr::from_str(yaml).map_err(|_| "one of kubeadm's files is not valid YAML".to_owned())
+    quorate_engine::yaml::read(yaml)
+        .map_err(|_| "one of kubeadm's files is not valid YAML".to_owned())
 }
 
 /// Converts a document to the value of an input.

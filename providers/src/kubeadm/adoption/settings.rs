@@ -297,11 +297,11 @@ mod tests {
     use super::*;
 
     fn yaml(text: &str) -> Json {
-        serde_saphyr::from_str(text).unwrap()
+        quorate_engine::yaml::read(text).unwrap()
     }
 
     fn map(text: &str) -> Map<String, Json> {
-        serde_saphyr::from_str(text).unwrap()
+        quorate_engine::yaml::read(text).unwrap()
     }
 
     /// Returns the section of an API server with this container, beside a generated one.

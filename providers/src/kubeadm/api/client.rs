@@ -301,7 +301,7 @@ pub(crate) fn recorded_endpoints(reply: &Reply) -> Option<String> {
 
 /// Parses an entry of a ConfigMap.
 pub(crate) fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<String, Json>> {
-    serde_saphyr::from_str(response_body(reply).ok()?["data"][key].as_str()?).ok()
+    quorate_engine::yaml::read(response_body(reply).ok()?["data"][key].as_str()?).ok()
 }
 
 /// Returns the address and port of the API server that a manifest describes.
@@ -352,7 +352,7 @@ fn not_updated(caller: &Caller, why: &str) -> WorldError {
 /// Returns the ConfigMap with the etcd settings updated, or `None` if they already match.
 fn with_etcd(mut config: Json, external: Option<&ExternalEtcd>) -> Result<Option<Json>, String> {
     let text = config["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
-    let mut cluster: Json = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+    let mut cluster: Json = quorate_engine::yaml::read(text).map_err(|error| error.to_string())?;
     if !cluster.is_object() {
         return Err("the ConfigMap has no ClusterConfiguration".to_owned());
     }
@@ -380,7 +380,7 @@ fn with_etcd(mut config: Json, external: Option<&ExternalEtcd>) -> Result<Option
 /// Like [`with_etcd`], for the settings of the stacked members.
 fn with_local_etcd(mut config: Json, local: &LocalEtcd) -> Result<Option<Json>, String> {
     let text = config["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
-    let mut cluster: Json = serde_saphyr::from_str(text).map_err(|error| error.to_string())?;
+    let mut cluster: Json = quorate_engine::yaml::read(text).map_err(|error| error.to_string())?;
     if !local.write(&mut cluster) {
         return Ok(None);
     }

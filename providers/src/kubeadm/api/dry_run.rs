@@ -64,7 +64,7 @@ impl DryRun {
 /// NodeRestriction requires the annotation and the owner.
 /// (kubernetes, pkg/kubelet/pod/mirror_client.go: `CreateMirrorPod`)
 fn mirror_pod(manifest: &[u8], node: &str, node_uid: &Json) -> Option<Json> {
-    let pod: Json = serde_saphyr::from_str(str::from_utf8(manifest).ok()?).ok()?;
+    let pod: Json = quorate_engine::yaml::read(str::from_utf8(manifest).ok()?).ok()?;
     let mut spec = pod["spec"].as_object()?.clone();
     spec.insert("nodeName".to_owned(), node.into());
     let owner = json!({ "apiVersion": "v1", "kind": "Node", "name": node, "uid": node_uid, "controller": true });

@@ -20,7 +20,7 @@ impl Kubeconfig {
     /// quote the key.
     pub async fn read(caller: &Caller, path: &str) -> Result<Option<Kubeconfig>, WorldError> {
         let Some(bytes) = caller.read(&[path]).await?.pop().flatten() else { return Ok(None) };
-        let document = serde_saphyr::from_str(&String::from_utf8_lossy(&bytes));
+        let document = quorate_engine::yaml::read(&String::from_utf8_lossy(&bytes));
         Ok(Some(Kubeconfig { path: path.to_owned(), document: document.unwrap_or_default() }))
     }
 

@@ -90,7 +90,7 @@ impl NodeReply {
         let mut keys = ControlPlaneKeys { pki: files, encryption: None };
         if let Some(Mount { path, .. }) = manifest.as_deref().and_then(encryption::mount_in) {
             let text = texts(caller, &[&path]).await?.remove(&path).unwrap_or_default();
-            let config = serde_saphyr::from_str(&text).unwrap_or_default();
+            let config = quorate_engine::yaml::read(&text).unwrap_or_default();
             keys.encryption = Some(Encryption { path, config });
         }
         let is_node = caller.exists(KUBELET_CONF).await?;

@@ -476,7 +476,7 @@ impl Documents {
     fn parse(output: &str) -> Documents {
         let mut documents = Documents::default();
         for text in output.split("\n---\n") {
-            let document: Json = serde_saphyr::from_str(text).unwrap_or_default();
+            let document: Json = quorate_engine::yaml::read(text).unwrap_or_default();
             match document["kind"].as_str() {
                 Some("ClusterConfiguration") => {
                     documents.cluster = fields::of_yaml(text).unwrap_or_default()

@@ -220,6 +220,9 @@ impl Declared {
                 error.help("Remove the leading dashes."),
             ));
         }
+        if let Some(detail) = declared.invalid_flag_value() {
+            return Err(attrs::invalid(cluster_configuration, detail));
+        }
         if fields.get("apiServer.extraArgs.anonymous-auth").is_some_and(|value| is_false(value)) {
             let detail = format!(
                 "With `anonymous-auth=false`, the API server answers its probes with status 401, \
@@ -255,9 +258,32 @@ impl Declared {
         Ok(())
     }
 
-    /// Refuses a field that the kubelets of a `minor` version do not have. Those of a later release
-    /// than Quorate knows may have any. Of an unknown one, only a likely typo is refused.
+    /// Returns a sentence about the first of the `extraArgs` whose value is no word of a command.
+    fn invalid_flag_value(&self) -> Option<String> {
+        Component::ALL.into_iter().map(Component::section).find_map(|section| {
+            let flags: Vec<(&str, &Json)> = match &self.cluster.get(section)?["extraArgs"] {
+                Json::Object(map) => map.iter().map(|(name, value)| (&**name, value)).collect(),
+                Json::Array(list) => list
+                    .iter()
+                    .filter_map(|flag| Some((flag["name"].as_str()?, &flag["value"])))
+                    .collect(),
+                _ => Vec::new(),
+            };
+            flags.into_iter().find_map(|(name, value)| {
+                let why = objection_to_flag_value(value)?;
+                Some(format!("The value of `{name}` in `{section}.extraArgs` {why}."))
+            })
+        })
+    }
+
+    /// Refuses a value of the wrong type, and a field that the kubelets of a `minor` version do not
+    /// have. Those of a later release than Quorate knows may have any. Of an unknown one, only a
+    /// likely typo is refused.
     pub fn check_kubelet_fields(&self, minor: Option<u32>) -> Result<(), Refusal> {
+        if let Some(detail) = kubelet_fields::type_error(&self.kubelet) {
+            let error = Diagnostic::error("Invalid kubelet setting", detail);
+            return Err(Refusal::of(Names::<DeclaredAttrs>::kubelet_configuration, error));
+        }
         if minor > Some(kubelet_fields::MINOR_VERSION) {
             return Ok(());
         }
@@ -453,6 +479,18 @@ pub(crate) fn objection_to_path(path: &str) -> Option<&'static str> {
         return Some("kubeadm writes that file");
     }
     None
+}
+
+fn objection_to_flag_value(value: &Json) -> Option<&'static str> {
+    match value {
+        // Some flags take commas, and others must be repeated, so Quorate cannot join a list.
+        Json::Array(_) => Some("is a list. Write one string, such as join(\",\", [...])"),
+        Json::Object(_) => Some("is a map. Write one string, such as \"A=true,B=false\""),
+        Json::String(text) if text.ends_with(['\r', '\n']) => {
+            Some("ends with a line break, as a file or a heredoc does. Remove it with chomp()")
+        }
+        _ => None,
+    }
 }
 
 /// Converts `extraArgs` to the form of a release, so that a configuration outlives the upgrade from

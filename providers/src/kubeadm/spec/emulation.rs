@@ -123,7 +123,7 @@ fn parse_if_annotated(manifest: &str) -> Option<Json> {
     if !manifest.contains(ANNOTATION) {
         return None;
     }
-    serde_saphyr::from_str(manifest).ok()
+    quorate_engine::yaml::read(manifest).ok()
 }
 
 fn command_of(pod: &mut Json) -> Option<&mut Vec<Json>> {

@@ -118,10 +118,8 @@ impl ManifestEdit {
     /// Says, as a clause, why the text is not a pod's manifest. It quotes nothing, because a flag
     /// may be a secret.
     pub fn apply(&self, manifest: &str) -> Result<String, &'static str> {
-        // The kubelet reads YAML 1.1, in which a mode such as 0644 is octal.
-        let options = serde_saphyr::options! { legacy_octal_numbers: true };
-        let mut pod: Json = serde_saphyr::from_str_with_options(manifest, options)
-            .map_err(|_| "it is not valid YAML")?;
+        let mut pod: Json =
+            quorate_engine::yaml::read(manifest).map_err(|_| "it is not valid YAML")?;
         let metadata = pod.get_mut("metadata").and_then(Json::as_object_mut);
         let labels = metadata.ok_or("it has no metadata")?.entry("labels").or_insert(Json::Null);
         if !labels.is_null() && !labels.is_object() {
@@ -228,7 +226,7 @@ spec:
     }
 
     fn parsed(text: &str) -> Json {
-        serde_saphyr::from_str(text).unwrap()
+        quorate_engine::yaml::read(text).unwrap()
     }
 
     #[test]

@@ -219,7 +219,7 @@ fn restart_note(request: &PlanRequest<'_>, planned: &Planned) -> Option<String> 
 
 fn driver_in_file(object: &Value) -> Option<String> {
     let yaml = attrs::text(object, Names::<Inputs>::config)?;
-    let config: serde_json::Value = serde_saphyr::from_str(yaml).ok()?;
+    let config: serde_json::Value = quorate_engine::yaml::read(yaml).ok()?;
     config["cgroupDriver"].as_str().map(str::to_owned)
 }
 

@@ -40,6 +40,7 @@ use zeroize::Zeroizing;
 use super::validity::{Lifetime, Validity, lifetime};
 use super::{Description, algorithm, failed, later, moment, removed_ca};
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
+use crate::rules::no_private_key;
 use crate::tls::{
     Authority, CA_LIFETIME, CaRequest, Certificate, PrivateKey, Subject, bundle, random_serial,
 };
@@ -60,10 +61,10 @@ attributes! {
         optional labels: Option<BTreeMap<String, String>> [bookkeeping()] = None,
         /// The PEM certificate. To use an existing CA, set this together with `private_key_pem` or
         /// `sign_command`.
-        defaulted certificate_pem: Given<Option<String>>,
+        defaulted certificate_pem: Given<Option<String>> [validated_by(no_private_key)],
         /// For an intermediate CA, the certificates below `certificate_pem`, starting with the one
         /// that the key belongs to. They are appended to each certificate that the CA issues.
-        defaulted chain_pem: Option<String>,
+        defaulted chain_pem: Option<String> [validated_by(no_private_key)],
         /// The private key of an existing CA. It is stored sealed in the state.
         optional private_key_pem: Given<Option<String>> [write_only().may_be_sensitive()] = None,
         /// The name of a `sign_command` block in the `quorate` block, which signs the certificates

@@ -98,7 +98,7 @@ impl Inspection {
 
     /// Parses a file of YAML or JSON.
     pub(super) fn document(&self, path: &str) -> Option<Json> {
-        serde_saphyr::from_str(self.file(path)?).ok()
+        quorate_engine::yaml::read(self.file(path)?).ok()
     }
 }
 

@@ -117,7 +117,7 @@ fn unusable_kubeconfig(host: &Inspection, kubeconfig: &str) -> Option<String> {
 
 /// Returns the path of the client certificate in the current context of a kubeconfig.
 fn client_certificate(kubeconfig: &str) -> Option<String> {
-    let config: Json = serde_saphyr::from_str(kubeconfig).ok()?;
+    let config: Json = quorate_engine::yaml::read(kubeconfig).ok()?;
     let named = |list: &str, name: &Json| {
         config[list].as_array()?.iter().find(|entry| entry["name"] == *name)
     };

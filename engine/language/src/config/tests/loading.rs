@@ -146,11 +146,8 @@ fn invalid_utf8_is_reported_with_its_line() {
     let (mut sources, mut diags) = Default::default();
     let outcome = load(".", &files, &Default::default(), &mut sources, &mut diags);
     assert!(outcome.is_err());
-    assert_eq!(
-        super::format_diagnostics(&diags, &sources),
-        "Invalid character encoding\n  \"main.hcl\" is not valid UTF-8: line 3 contains invalid \
-         bytes.\n"
-    );
+    let printed = super::format_diagnostics(&diags, &sources);
+    assert!(printed.contains("In \"main.hcl\", line 3 is not valid UTF-8."), "{printed}");
 }
 
 #[test]

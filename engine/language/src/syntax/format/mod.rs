@@ -21,7 +21,6 @@ use crate::syntax::token::Token;
 /// Returns the syntax error if the text is not valid HCL.
 pub fn format(text: &str, source: SourceId) -> Result<String, Box<Diagnostic>> {
     parse_body(text, source)?;
-    let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut formatted = String::with_capacity(text.len());
     let mut lexer = Lexer::new(text);
     let mut tokens: Vec<_> = lexer.by_ref().collect::<Result<_, _>>().map_err(|_| failed())?;

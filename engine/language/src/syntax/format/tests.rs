@@ -3,7 +3,9 @@ use super::*;
 const SOURCE: SourceId = SourceId(0);
 
 fn formatted(text: &str) -> String {
-    format(text, SOURCE).unwrap_or_else(|refused| panic!("{text:?}: {refused:?}"))
+    // Some of the recorded files have a byte order mark.
+    let text = crate::text::decode(text.as_bytes()).unwrap();
+    format(&text, SOURCE).unwrap_or_else(|refused| panic!("{text:?}: {refused:?}"))
 }
 
 /// `cases.json` holds inputs and the output of `terraform fmt` 1.11.4.

@@ -58,12 +58,12 @@ attributes! {
         // Validating the hostname would not help, because the name of another node is valid too.
         /// The node name. It has no default, because removing the node deletes the Node object of
         /// that name, and a compromised host could report the hostname of another node.
-        required node_name: String,
+        required node_name: String [validated_by(crate::rules::no_node_name)],
         /// The `kubeadm_cluster`. The node is a control plane node if that resource lists its name,
         /// and otherwise a worker.
         required cluster: Given<Option<Value>> [write_only().may_be_sensitive()],
         /// The IP address that a new node registers, if one of its interfaces has it.
-        optional address: Option<String> [write_only()] = None,
+        optional address: Option<String> [write_only().validated_by(crate::rules::no_address)] = None,
         /// The flags that kubeadm or the operator has given to the kubelet.
         computed found_flags: Option<KubeletFlags> [volatile()],
         /// True if its Node object is gone, or lacks the role of a control plane node.

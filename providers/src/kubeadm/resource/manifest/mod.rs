@@ -49,7 +49,7 @@ attributes! {
         /// Its name. The manifest `cni` is the pod network.
         required name: String,
         /// The objects, as YAML documents.
-        required manifest: String,
+        required manifest: String [same_when(has_same_lines)],
         /// The hosts of the control plane nodes, by node name.
         required nodes: Option<BTreeMap<String, ManagedHost>> [write_only()],
         /// The hosts of the workers, by node name.
@@ -257,13 +257,18 @@ fn parse(text: &str) -> Result<Vec<Object>, Refusal> {
         let help = "Give it an object, or remove it from `manifests`.";
         return Err(refusal(Diagnostic::error("Manifest has no objects", detail).help(help)));
     }
-    let is_secret = |object: &&Object| object.id.kind == "Secret" && object.id.group().is_empty();
-    if let Some(secret) = objects.iter().find(is_secret) {
-        let detail = format!("{} would be in plaintext in the state and in plans.", secret.id);
+    if let Some(secret) = objects.iter().find(|object| object.has_secret_data()) {
+        let detail =
+            format!("The data of {} would be in plaintext in the state and in plans.", secret.id);
         let help = "Remove it from the manifest, and create it with kubectl or a secrets operator.";
         return Err(refusal(Diagnostic::error("Manifest has a Secret", detail).help(help)));
     }
     Ok(objects)
+}
+
+/// YAML reads CRLF as LF, so the line endings of a Git checkout change no object.
+fn has_same_lines(old: &Value, new: &Value) -> bool {
+    old.as_str().zip(new.as_str()).is_some_and(|(old, new)| old.lines().eq(new.lines()))
 }
 
 fn real_hosts(hosts: Option<BTreeMap<String, ManagedHost>>) -> BTreeMap<String, Host> {

@@ -55,7 +55,7 @@ attributes! {
         /// The host, a `data.host`.
         required host: ManagedHost,
         /// The node name.
-        required node_name: String [validated_by(rules::no_subdomain)],
+        required node_name: String [validated_by(rules::no_node_name)],
         /// The IP address of the node's API server. Null for a worker.
         optional address: Option<String> = None,
         /// The IP addresses of the other API servers, by the name of their host. One of them must
