@@ -44,6 +44,8 @@ struct Site {
     requests: Vec<String>,
     /// True to close the connection in the middle of each archive.
     truncates: bool,
+    /// The responses to the next requests for an archive, in reverse order.
+    mishaps: Vec<&'static str>,
 }
 
 /// A mirror on a loopback port. It also serves as an HTTP proxy for `mirror.invalid`.
@@ -95,6 +97,11 @@ impl Mirror {
 impl Site {
     fn respond(&mut self, target: &str) -> Vec<u8> {
         self.requests.push(target.to_owned());
+        if target.ends_with(".gz")
+            && let Some(response) = self.mishaps.pop()
+        {
+            return response.into();
+        }
         let file = self.files.get(target.trim_start_matches("http://mirror.invalid"));
         let (status, body) = file.map_or(("404 Not Found", &[][..]), |file| ("200 OK", file));
         let size = body.len();
@@ -224,6 +231,28 @@ fn hosts_with_snapshots_are_shown_once() {
 }
 
 #[test]
+fn download_is_retried_only_after_a_failure_that_may_pass() {
+    const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\nConnection: close\r\n\r\n";
+    const CUT: &str = "HTTP/1.1 200 OK\r\nContent-Length: 9\r\nConnection: close\r\n\r\nhalf";
+    const DENIED: &str = "HTTP/1.1 403 Forbidden\r\nConnection: close\r\n\r\n";
+    for (mishaps, attempts, error) in [
+        (vec![BUSY, CUT], 3, None),
+        (vec![""], 2, None),
+        (vec![BUSY; 3], 3, Some("503 Service Unavailable (tried 3 times)")),
+        (vec![DENIED], 1, Some("403 Forbidden.")),
+    ] {
+        let mirror = Mirror::start();
+        mirror.site.lock().unwrap().mishaps = mishaps;
+        let workspace = workspace(&mirror.url);
+        let printed = super::saved::text(&workspace.run("quorate init")).replace("\n│ ", " ");
+        let requests = &mirror.site.lock().unwrap().requests;
+        assert_eq!(requests.iter().filter(|target| *target == ARCHIVE).count(), attempts);
+        assert_eq!(printed.contains("Cannot download"), error.is_some(), "{printed}");
+        assert!(printed.contains(error.unwrap_or("Recorded the checksums")), "{printed}");
+    }
+}
+
+#[test]
 fn bad_downloads_are_errors_and_change_nothing() {
     type Damage = fn(&Mirror);
     let table: [(Damage, &str); 7] = [
@@ -241,7 +270,7 @@ fn bad_downloads_are_errors_and_change_nothing() {
         let workspace = workspace(&mirror.url);
         edit(&workspace, "main.hcl", "arm64", "amd64");
         assert_refused(&workspace, APPLY, 3, reason);
-        assert!(mirror.requests() <= 2, "{reason}: the download is tried once for all hosts");
+        assert!(mirror.requests() <= 1 + 3, "{reason}: all hosts share the three attempts");
         for left in ["quorate.lock", "../home/.cache", ".quorate/etcd-v3.6.17-linux-amd64"] {
             assert!(!path(&workspace, left).exists(), "{reason}: {left}");
         }
@@ -518,7 +547,7 @@ fn init_uses_the_official_releases_without_a_mirror() {
     let workspace = workspace("");
     edit(&workspace, "main.hcl", "etcd_mirror   = \"\"", "");
     refused(&workspace, &format!("HTTPS_PROXY={} quorate init", proxy.url), 3);
-    assert_eq!(proxy.site.lock().unwrap().requests, ["github.com:443"]);
+    assert_eq!(proxy.site.lock().unwrap().requests, ["github.com:443"; 3]);
 }
 
 #[test]

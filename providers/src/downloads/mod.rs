@@ -12,6 +12,8 @@ mod checksums;
 mod configured;
 mod download;
 mod errors;
+#[cfg(feature = "remote-state")]
+mod http;
 mod locked;
 mod product;
 mod sources;
