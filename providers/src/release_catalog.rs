@@ -25,6 +25,8 @@ pub struct Releases {
     pub etcd: Vec<Minor>,
     /// The advisories of the supported minor versions.
     pub advisories: Vec<Advisory>,
+    /// The advisories of the supported minor versions of containerd.
+    pub containerd_advisories: Vec<Advisory>,
     /// kubeadm's default etcd image tag, by Kubernetes minor version and first patch.
     pub kubernetes: BTreeMap<u32, BTreeMap<u32, String>>,
     /// The image tag for a later Kubernetes, whose default is unknown.
@@ -55,6 +57,22 @@ impl Releases {
         Some(format!("containerd {major}.{minor}, whose support ended {end}"))
     }
 
+    /// Returns the advisories that affect a version of containerd such as `2.3.7-0ubuntu1`, each
+    /// with the patch release that fixes it.
+    pub fn advisories_of_containerd(&self, version: &str) -> Vec<(&Advisory, &str)> {
+        let Some((minor, patch)) = minor_and_patch(version) else { return Vec::new() };
+        let mut found = Vec::new();
+        for advisory in &self.containerd_advisories {
+            for fixed in &advisory.fixed {
+                let Some((fixed_minor, fixed_patch)) = minor_and_patch(fixed) else { continue };
+                if fixed_minor == minor && fixed_patch > patch {
+                    found.push((advisory, fixed.as_str()));
+                }
+            }
+        }
+        found
+    }
+
     /// Warns about the minor version of a cluster that does not exist yet, if it is out of support.
     pub fn new_cluster_out_of_support(&self, minor: u32, now: i64) -> Option<Diagnostic> {
         let detail = format!("The cluster would run {}", self.unsupported_kubernetes(minor, now)?);
@@ -64,6 +82,12 @@ impl Releases {
         );
         Some(Diagnostic::warning(OUT_OF_SUPPORT, detail).help(help))
     }
+}
+
+/// Splits `2.3.7-0ubuntu1` into the minor version `[2, 3]` and the patch 7.
+fn minor_and_patch(version: &str) -> Option<([u32; 2], u32)> {
+    let mut numbers = version.split(['.', '-', '~', '+']).map(|number| number.parse().ok());
+    Some(([numbers.next()??, numbers.next()??], numbers.next()??))
 }
 
 /// Returns `on DAY` or `before DAY` if the support of a minor version has ended.
@@ -89,7 +113,7 @@ pub struct Minor {
     pub upgrade_recommends: u32,
 }
 
-/// A known corruption of data, or a bypass of authorization.
+/// A known bug that loses data, bypasses authorization or breaks workloads.
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Advisory {
@@ -118,6 +142,20 @@ mod tests {
         assert_eq!(RELEASES.unsupported_kubernetes(minor, later), None);
         let containerd = Product::Containerd.default_version();
         assert_eq!(RELEASES.unsupported_containerd(containerd, later), None);
+    }
+
+    #[test]
+    fn containerd_is_affected_below_the_fix_of_its_own_minor_version() {
+        for (version, fixes) in [
+            ("2.3.7-0ubuntu1", vec!["2.3.8"]),
+            ("2.4.2", vec!["2.4.3"]),
+            ("2.4.3", vec![]),
+            (Product::Containerd.default_version(), vec![]),
+            ("unknown", vec![]),
+        ] {
+            let found = RELEASES.advisories_of_containerd(version).into_iter();
+            assert_eq!(found.map(|(_, fixed)| fixed).collect::<Vec<_>>(), fixes, "{version}");
+        }
     }
 
     #[test]

@@ -43,6 +43,20 @@ advisories:
   - summary: Watches bypass authorization
     source: https://github.com/etcd-io/etcd/security/advisories/GHSA-xg4h-6gfc-h4m8
     fixed: [3.5.33, 3.6.14, 3.7.1]
+  - summary: A power loss after receiving a snapshot can stop a member
+    source: https://github.com/etcd-io/etcd/pull/22314
+    fixed: [3.5.35, 3.6.15, 3.7.2]
+  - summary: force-new-cluster can leave a member unable to start
+    source: https://github.com/etcd-io/etcd/pull/22686
+    fixed: [3.5.36, 3.6.17, 3.7.4]
+
+# The same for the supported minor versions of containerd. `fixed` has the first releases whose
+# source has the fix.
+containerd_advisories:
+  # From kernel 7.0.0-41, PostgreSQL then hangs. The fix is in contrib/apparmor/template.go.
+  - summary: On Ubuntu 26.04, AppArmor denies signals within a container
+    source: https://github.com/containerd/containerd/issues/14485
+    fixed: [2.0.15, 2.3.8, 2.4.3]
 
 # kubeadm's default etcd image tag, by Kubernetes minor version and first patch. From
 # `SupportedEtcdVersion` in cmd/kubeadm/app/constants/constants.go and the releases' image lists. For

@@ -618,6 +618,13 @@ pub const CHECKS: &[Check] = &[
         run: recommendations::runtime_end_of_life,
     },
     Check {
+        name: "runtime_advisories",
+        severity: Recommendation,
+        in_plan: false,
+        meaning: "A later patch release of containerd fixes a bug that breaks pods.",
+        run: recommendations::runtime_advisories,
+    },
+    Check {
         name: "advisories",
         severity: Recommendation,
         in_plan: false,

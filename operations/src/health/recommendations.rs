@@ -74,6 +74,25 @@ pub(super) fn runtime_end_of_life(view: &View<'_>) -> Vec<Problem> {
     nodes.into_iter().map(problem).collect()
 }
 
+/// Reports the nodes of each release of containerd whose known bugs a later patch release fixes.
+pub(super) fn runtime_advisories(view: &View<'_>) -> Vec<Problem> {
+    let mut nodes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+    for node in view.kubernetes.iter().flat_map(|cluster| cluster.objects()) {
+        let Some(version) = &node.containerd_version else { continue };
+        for (advisory, fixed) in RELEASES.advisories_of_containerd(version) {
+            let fix = format!("{fixed}: {}\n    {}", advisory.summary, advisory.source);
+            nodes.entry(fix).or_default().push(&node.name);
+        }
+    }
+    let problem = |(fix, names): (String, Vec<&str>)| {
+        let detail = format!("containerd on {} lacks this fix:\n  {fix}", names.join(", "));
+        let help = "Raise `containerd_version`. If you have installed the runtime, upgrade it, or \
+                    check that its distribution has added the fix.";
+        Problem::new("containerd version has known bugs", detail, help)
+    };
+    nodes.into_iter().map(problem).collect()
+}
+
 /// Without this, the absence of advisories would look like good news for ever.
 pub(super) fn outdated_releases(now: i64) -> Option<Problem> {
     if now.saturating_sub(RELEASES.updated) <= MAX_AGE_OF_RELEASES {

@@ -187,6 +187,17 @@ async fn status_reports_a_containerd_that_is_out_of_support() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn status_reports_a_containerd_with_known_bugs() {
+    let (bench, _, simulation) = machines().await;
+    converge(&bench, &config(&[FIRST], VERSION)).await;
+    let old = ("cp0", "/status/nodeInfo/containerRuntimeVersion", "containerd://2.3.7".into());
+    simulation.kubernetes(|kubernetes| kubernetes.forged.push(old));
+    let all = status(&bench).await.recommendations;
+    let found = all.iter().find(|found| found.name == "runtime_advisories").unwrap();
+    assert!(found.diagnostic.detail.contains("on cp0 lacks this fix:\n  2.3.8: On Ubuntu 26.04"));
+}
+
+#[tokio::test(start_paused = true)]
 async fn ca_that_no_state_has_is_announced_and_needs_its_key() {
     let (bench, hosts, _) = machines().await;
     let hcl = config(&[FIRST], VERSION);
