@@ -44,6 +44,7 @@ pub fn run() -> ExitCode {
     if typed.next().is_some_and(|first| first == args::completion::COMPLETE_COMMAND) {
         return print_candidates(&commands::completion::complete(Args::command(), typed));
     }
+    quorate_transport::open_files::raise_limit();
     let environment: Environment = std::env::vars_os().collect();
     let variable = |name: &str| environment.get(name);
     let (args, matches) = match args::parse::<Args>(std::env::args_os(), &variable) {

@@ -10,6 +10,7 @@ pub mod versions;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use quorate_engine::config::{self, SettingsBlock, settings_of};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::provider::Env as _;
 use quorate_engine::state::{
-    Backend, Holder, Lease as _, LockRequest, LockedState, Overwrite, Signing,
+    Backend, Holder, Lease as _, LockRequest, LockedState, Overwrite, Signing, StoreError,
 };
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::value::Value;
@@ -34,6 +35,7 @@ use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
 use crate::run::session::Access;
 use crate::trust;
+use crate::view::stderr;
 use crate::wording::text::{clean, rfc3339};
 
 /// The backend settings saved by `init`.
@@ -54,6 +56,9 @@ impl Default for SavedBackend {
 /// The directory for files that `init` can recreate.
 pub const WORKING_DIR: &str = ".quorate";
 
+/// The operation of `quorate plan`.
+pub const PLAN: &str = "plan";
+
 /// The journal of a remote state. It exists only while a run has unsaved changes.
 const JOURNAL: &str = "quorate.journal";
 
@@ -67,7 +72,7 @@ impl SavedBackend {
     pub fn read() -> Result<SavedBackend, Diagnostic> {
         let text = match std::fs::read(file()) {
             Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+            Err(error) if error.kind() == ErrorKind::NotFound => {
                 return Ok(SavedBackend::default());
             }
             Err(error) => return Err(unreadable(error)),
@@ -272,10 +277,23 @@ pub fn lock_with(
     let held = &*context.locks;
     let request = LockRequest { holder: &holder, timeout, on_wait: &mut print_waiting, held };
     let lineage = || random_id(&context.environment);
-    let locked = LockedState::open(backend, signing, request, overwrite, lineage)?;
+    let opened = LockedState::open(backend.clone(), signing.clone(), request, overwrite, lineage);
+    let locked = match opened {
+        // A plan needs no lock to be safe: it writes nothing, and its apply checks the state again.
+        Err(error) if operation == PLAN && is_read_only(&error) => {
+            return unlocked(context, backend, signing, operation, access);
+        }
+        opened => opened?,
+    };
     warn_of_resumed(&locked, &mut context.diagnostics);
     check_access(context, &locked, access)?;
     Ok(locked)
+}
+
+/// Returns true if this user cannot write to the directory of the state.
+fn is_read_only(error: &StoreError) -> bool {
+    let StoreError::Io { source, .. } = error else { return false };
+    matches!(source.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied)
 }
 
 /// Verifies that the server's lock excludes a second run. Some object stores accept a conditional
@@ -332,7 +350,7 @@ fn print_waiting(by: Option<&Holder>) {
     let by = by.map_or_else(String::new, |Holder { who, operation, since, .. }| {
         format!(", held by {who} for \"{operation}\" since {since}")
     });
-    anstream::eprintln!("Waiting for the state lock{}.", clean(&by));
+    stderr::print_line(format_args!("Waiting for the state lock{}.", clean(&by)));
 }
 
 /// Warns if the remote state records an earlier run that did not finish.

@@ -16,7 +16,6 @@ use quorate_engine::plan::{Plan, Planning, Schedule};
 use quorate_engine::preflight::certificate_start::LaggingHost;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
-use tokio::runtime::Runtime;
 
 use crate::args::WorkArgs;
 use crate::backend::audit;
@@ -26,6 +25,7 @@ use crate::keys::recipients::PendingChange;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::{Interrupts, runtime};
+use crate::process::runtime::Runtime;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
 use crate::run::{condition, new_keys};
@@ -91,7 +91,8 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
         };
         let recipients = work.recipient_change(context, &planning.plan, &locked)?;
         let schedule = session.schedule(&planning, locked.state())?;
-        match runtime.block_on(work.revalidate((planning, schedule), &observed, &locked)) {
+        let revalidation = work.revalidate((planning, schedule), &observed, &locked);
+        match runtime.block_on(async { Ok(revalidation.await) })? {
             Err(Rejection::Stale(_)) if retries > 0 => retries -= 1,
             result => {
                 let plan = runtime.block_on(work.begin(context, result))?;
@@ -143,8 +144,8 @@ fn apply_saved(
     runtime.block_on(work.sign(context, &planning.plan, NOTHING_CHANGED))?;
     let recipients = work.recipient_change(context, &planning.plan, &locked)?;
     let schedule = session.schedule(&planning, locked.state())?;
-    let result =
-        runtime.block_on(work.revalidate((planning, schedule), replay.observed(), &locked));
+    let revalidation = work.revalidate((planning, schedule), replay.observed(), &locked);
+    let result = runtime.block_on(async { Ok(revalidation.await) })?;
     let plan = runtime.block_on(work.begin(context, result))?;
     let approved = Approved { plan, observed: replay.observed(), recipients };
     work.run(context, runtime, approved, &mut locked, args)
@@ -302,8 +303,8 @@ impl Work<'_> {
             let condition =
                 condition::query(hosts, state, &queried, unreached, is_ok, self.interrupts).await;
             self.close().await;
-            (outcome, condition.lines)
-        });
+            Ok((outcome, condition.lines))
+        })?;
         // Tasks that are still running after an abort stop when the process exits.
         runtime.shutdown_background();
         let mut has_resealed = false;

@@ -11,6 +11,7 @@ use quorate_providers::downloads::{
 use crate::process::environment::Environment;
 use crate::trust;
 use crate::view::meter::Ticker;
+use crate::view::stderr::print_line;
 use crate::wording::text::clean;
 
 /// Returns the store of releases. It reports downloads on standard error.
@@ -46,13 +47,13 @@ fn check_mirror(
 
 fn report(ticker: &mut Ticker, event: DownloadEvent<'_>) {
     match event {
-        DownloadEvent::Started(location) => anstream::eprintln!("Fetching {}...", clean(location)),
+        DownloadEvent::Started(location) => print_line(format!("Fetching {}...", clean(location))),
         DownloadEvent::Received(done, total) => {
             ticker.show(Activity::transfer("downloading", done, total))
         }
         DownloadEvent::Ended => *ticker = Ticker::default(),
         DownloadEvent::Locked(name) => {
-            anstream::eprintln!("Recorded the checksums of {name} in {LOCK_FILE}. Commit it.");
+            print_line(format!("Recorded the checksums of {name} in {LOCK_FILE}. Commit it."));
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Starts the async runtime and handles termination signals. Before any change is made, a signal
 //! exits immediately. After that, the first signal lets running operations finish, and the second
-//! aborts them.
+//! aborts them. Closing the terminal counts as a first signal, and never as a second.
 
 use std::future::poll_fn;
 use std::process::Command;
@@ -11,12 +11,13 @@ use quorate_engine::apply::Stop;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::Lease;
 use quorate_transport::Hosts;
-use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
 
 use super::exit::Exit;
+use super::runtime::Runtime;
 use crate::backend::store_errors::state_failed;
+use crate::view::stderr;
 use crate::wording::invocation::Invocation;
 
 /// A state lock that a signal must release.
@@ -55,12 +56,14 @@ fn listen(lock: Option<HeldLock>, hosts: Arc<Hosts>) -> std::io::Result<(Runtime
     let entered = runtime.enter();
     let mut signals = Signals::new()?;
     drop(entered);
+    let runtime = Runtime::new(runtime, hosts.clone(), acting.clone());
     runtime.spawn(async move {
         for stop in [Stop::Finish, Stop::Abort] {
             tokio::select! {
                 () = signals.next() => {}
                 () = sender.closed() => return,
             }
+            signals.ignore_hangups();
             let is_acting = phase.lock().unwrap_or_else(PoisonError::into_inner);
             if !*is_acting {
                 tokio::spawn(exit_on_next_signal(signals));
@@ -102,22 +105,30 @@ impl Interrupts {
 }
 
 /// Listeners for SIGINT, SIGTERM, SIGQUIT and SIGHUP.
-struct Signals(Vec<Signal>);
+struct Signals {
+    deliberate: Vec<Signal>,
+    hangup: Option<Signal>,
+}
 
 impl Signals {
     fn new() -> std::io::Result<Signals> {
-        let mut kinds = vec![SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
-        if !ignores_hangup() {
-            kinds.push(SignalKind::hangup());
-        }
-        let signals = kinds.into_iter().map(signal);
-        signals.collect::<std::io::Result<_>>().map(Signals)
+        let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::quit()];
+        let deliberate = kinds.into_iter().map(signal).collect::<std::io::Result<_>>()?;
+        let hangup = if ignores_hangup() { None } else { Some(signal(SignalKind::hangup())?) };
+        Ok(Signals { deliberate, hangup })
+    }
+
+    /// A closed terminal sends SIGHUP twice: from the shell, and from the kernel when that shell
+    /// exits. Neither asks to abort. The handler stays installed, so SIGHUP then has no effect.
+    fn ignore_hangups(&mut self) {
+        self.hangup = None;
     }
 
     async fn next(&mut self) {
         poll_fn(|context| {
             let is_here = |signal: &mut Signal| signal.poll_recv(context).is_ready();
-            if self.0.iter_mut().any(is_here) { Poll::Ready(()) } else { Poll::Pending }
+            let mut signals = self.deliberate.iter_mut().chain(&mut self.hangup);
+            if signals.any(is_here) { Poll::Ready(()) } else { Poll::Pending }
         })
         .await;
     }
@@ -157,5 +168,5 @@ fn release_and_exit(lock: Option<&HeldLock>, hosts: &Hosts) {
 }
 
 fn print_notice(text: &str) {
-    anstream::eprintln!("\n{text}");
+    stderr::print_line(format_args!("\n{text}"));
 }

@@ -50,6 +50,8 @@ where
     W: for<'a> MakeWriter<'a> + Send + Sync + 'static,
 {
     let builder = tracing_subscriber::fmt().with_max_level(level).with_writer(out).with_ansi(false);
+    // The library would report a failed write with `eprintln!`, which panics in a closed terminal.
+    let builder = builder.log_internal_errors(false);
     // The HTTP/2 libraries log every frame, and could log a token.
     let libraries = [("h2", LevelFilter::OFF), ("tonic", LevelFilter::OFF)];
     let targets = Targets::new().with_default(level).with_targets(libraries);

@@ -5,3 +5,4 @@ pub mod environment;
 pub mod exit;
 pub mod interrupt;
 pub mod log;
+pub mod runtime;

@@ -8,6 +8,25 @@ pub struct Terminal<W>(pub W);
 
 impl<W: Write> Write for Terminal<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        unless_closed(self.write_escaped(bytes)).map(|()| bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        unless_closed(self.0.flush())
+    }
+}
+
+/// Discards the error from a terminal that has been closed. The hangup signal then stops the
+/// command at a safe point, whereas an error would stop it wherever it happens to print.
+fn unless_closed(result: io::Result<()>) -> io::Result<()> {
+    match result {
+        Err(error) if error.raw_os_error() == Some(libc::EIO) => Ok(()),
+        other => other,
+    }
+}
+
+impl<W: Write> Terminal<W> {
+    fn write_escaped(&mut self, bytes: &[u8]) -> io::Result<()> {
         let mut rest = bytes;
         while let Some(first) = rest.first() {
             // A C1 control character is two bytes in UTF-8, and the second is its code point.
@@ -24,11 +43,7 @@ impl<W: Write> Write for Terminal<W> {
             }
             rest = after;
         }
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        self.0.flush()
+        Ok(())
     }
 }
 

@@ -7,6 +7,7 @@ use quorate_engine::world::activity::{Activity, Amount};
 use quorate_providers::units::size;
 
 use super::progress::{REPORT_INTERVAL, row};
+use super::stderr;
 use crate::wording::text::{clean, seconds};
 
 /// The number of columns of a progress bar.
@@ -71,7 +72,7 @@ impl Ticker {
             row.set_message(text);
         } else if now.saturating_duration_since(*printed) >= REPORT_INTERVAL {
             *printed = now;
-            anstream::eprintln!("{text}");
+            stderr::print_line(text);
         }
     }
 }

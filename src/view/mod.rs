@@ -16,6 +16,7 @@ pub mod plan;
 pub mod progress;
 pub mod state;
 pub mod status;
+pub mod stderr;
 pub mod summary;
 pub mod usage;
 

@@ -8,6 +8,7 @@ use tokio::sync::{Semaphore, oneshot};
 
 use super::error;
 use super::machine::{Answers, Machine};
+use super::queue::Turn;
 
 /// The maximum number of concurrent round trips to one host. sshd allows 10 sessions per
 /// connection, and keeps counting a session for a while after it is closed.
@@ -37,6 +38,11 @@ impl HostBatcher {
             at_once: Semaphore::new(MAX_CONCURRENT_ROUND_TRIPS),
             acting: tokio::sync::Mutex::default(),
         }
+    }
+
+    /// Waits until few enough other hosts are busy.
+    pub async fn turn(&self) -> Turn {
+        self.machine.queue()?.turn().await
     }
 
     /// Runs queries, in one round trip with those of other waiting callers.

@@ -20,9 +20,12 @@ mod host_lock;
 pub mod http;
 mod known_files;
 pub mod local;
+pub mod local_failure;
 pub mod login;
 pub mod machine;
+pub mod open_files;
 pub mod path;
+pub mod queue;
 pub mod script;
 pub mod services;
 pub mod sh;
@@ -48,11 +51,16 @@ use self::connection::{Connection, Transport, is_ssh_word};
 use self::directory::Directory;
 use self::frame::Frame;
 use self::local::LocalShell;
+use self::local_failure::LocalFailure;
 use self::login::Login;
 use self::machine::{LockHolder, Machine};
+use self::queue::Queue;
 use self::script::Scripts;
 use self::services::{Caller, Clients, ServiceApi, is_service_query};
 use self::ssh::SshShell;
+
+/// The number of connections that are closed at once. Closing one runs `ssh`, which takes files.
+const MAX_CONCURRENT_CLOSES: usize = 8;
 
 /// The batcher of each host, or the error from opening its transport.
 type Batchers = HashMap<Host, Result<Arc<HostBatcher>, WorldError>>;
@@ -79,6 +87,7 @@ pub fn child_process(executable: &str) -> std::process::Command {
 pub struct Hosts {
     batchers: Mutex<Batchers>,
     clients: Arc<Clients>,
+    ssh: Arc<ssh::Shared>,
     /// The hosts that this run has locked.
     locked: tokio::sync::Mutex<Vec<Host>>,
     binaries: Arc<BinaryCache>,
@@ -113,6 +122,22 @@ impl Hosts {
         Hosts { permit: Some(permit), ..self }
     }
 
+    /// Returns the record of failures on this computer, which the caller must watch.
+    pub fn local_failure(&self) -> &LocalFailure {
+        &self.ssh.failure
+    }
+
+    /// Runs a request, unless this computer has failed before it or during it.
+    async fn unless_local_failure<T>(
+        &self,
+        request: impl Future<Output = Result<T, WorldError>>,
+    ) -> Result<T, WorldError> {
+        self.local_failure().withhold_result().await?;
+        let result = request.await;
+        self.local_failure().withhold_result().await?;
+        result
+    }
+
     /// Keeps other runs from changing these hosts until [`Hosts::close`].
     ///
     /// # Errors
@@ -134,7 +159,9 @@ impl Hosts {
     /// Closes all connections, and saves the binary cache.
     pub async fn close(&self) {
         let opened: Vec<_> = self.all_batchers().values().flatten().cloned().collect();
-        join_all(opened.iter().map(|batcher| batcher.machine.close())).await;
+        for batchers in opened.chunks(MAX_CONCURRENT_CLOSES) {
+            join_all(batchers.iter().map(|batcher| batcher.machine.close())).await;
+        }
         self.binaries.save();
     }
 
@@ -178,7 +205,8 @@ impl Hosts {
         [stdin, stderr]: [Stdio; 2],
     ) -> Result<(Child, ScriptOutput), WorldError> {
         let (script, marker) = frame::around(script);
-        let mut command = self.batcher_for(host)?.machine.command(&script).await?;
+        let command = async { self.batcher_for(host)?.machine.command(&script).await };
+        let mut command = self.unless_local_failure(command).await?;
         let failed = |why: String| error::world("Cannot run a command", why, "");
         let child = command.stdin(stdin).stdout(Stdio::piped()).stderr(stderr).spawn();
         let mut child = child.map_err(|error| failed(format!("{host}: {error}.")))?;
@@ -213,7 +241,7 @@ impl Hosts {
             Transport::Local => Arc::new(LocalShell { scripts, sudo: connection.sudo }),
             Transport::Ssh => {
                 let scripts = Scripts { root: String::new(), ..scripts };
-                Arc::new(SshShell::new(connection, scripts)?)
+                Arc::new(SshShell::new(connection, scripts, self.ssh.clone())?)
             }
             Transport::Fake => return self.open_fake(host),
         })
@@ -226,11 +254,15 @@ impl Hosts {
     }
 }
 
-#[async_trait::async_trait]
-impl Look for Hosts {
-    async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
+impl Hosts {
+    async fn run_queries(
+        &self,
+        host: &Host,
+        queries: Vec<Query>,
+    ) -> Result<Vec<Reply>, WorldError> {
         tracing::debug!(host = %host.name, queries = queries.len(), "running queries");
         let caller = self.connect(host)?;
+        let _turn = caller.batcher.turn().await;
         let (over_ports, by_script): (Vec<_>, Vec<_>) =
             queries.iter().cloned().partition(is_service_query);
         let calls = join_all(over_ports.iter().map(|query| caller.answer(query)));
@@ -241,13 +273,40 @@ impl Look for Hosts {
         queries.iter().filter_map(next).collect()
     }
 
-    async fn login_timeout(&self, host: &Host) -> Duration {
-        let permitted = self.batcher_for(host).ok().and(Connection::of(host).ok());
-        let Some(ssh) = permitted.filter(|connection| connection.transport == Transport::Ssh)
-        else {
-            return Duration::ZERO;
+    async fn run_steps(&self, host: &Host, ops: Vec<Op>, tracker: Tracker) -> StepResults {
+        tracing::debug!(host = %host.name, steps = ops.len(), "running steps");
+        self.clients.forget(host, &ops);
+        let caller = match self.connect(host) {
+            Ok(caller) => caller,
+            Err(error) => return StepResults { replies: vec![], failed: Some(error) },
         };
-        ssh::configured_timeouts(&ssh).await.into_iter().flatten().max().unwrap_or_default()
+        let _turn = caller.batcher.turn().await;
+        match &ops[..] {
+            [Op::Call { request, .. }] if !caller.batcher.machine.is_simulated() => {
+                match caller.change(request).await {
+                    Ok(done) => StepResults { replies: vec![done], failed: None },
+                    Err(error) => StepResults { replies: vec![], failed: Some(error) },
+                }
+            }
+            _ => caller.batcher.act(ops, tracker).await,
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Look for Hosts {
+    async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError> {
+        self.unless_local_failure(self.run_queries(host, queries)).await
+    }
+
+    async fn login_timeout(&self, host: &Host) -> Duration {
+        let Ok(batcher) = self.batcher_for(host) else { return Duration::ZERO };
+        batcher.machine.login_timeout().await
+    }
+
+    fn time_in_queue(&self, host: &Host) -> Duration {
+        let Ok(batcher) = self.batcher_for(host) else { return Duration::ZERO };
+        batcher.machine.queue().map(Queue::time_waited).unwrap_or_default()
     }
 }
 
@@ -259,7 +318,8 @@ impl Act for Hosts {
         self.binaries.save();
         let Holder { id, who, operation, since, .. } = holder;
         let description = format!("{who} has been running \"quorate {operation}\" since {since}");
-        self.lock_all(hosts, &LockHolder { id: id.clone(), description }).await
+        let holder = LockHolder { id: id.clone(), description };
+        self.unless_local_failure(self.lock_all(hosts, &holder)).await
     }
 
     async fn act(&self, host: &Host, ops: Vec<Op>) -> StepResults {
@@ -267,21 +327,9 @@ impl Act for Hosts {
     }
 
     async fn act_tracked(&self, host: &Host, ops: Vec<Op>, tracker: Tracker) -> StepResults {
-        tracing::debug!(host = %host.name, steps = ops.len(), "running steps");
-        self.clients.forget(host, &ops);
-        let caller = match self.connect(host) {
-            Ok(caller) => caller,
-            Err(error) => return StepResults { replies: vec![], failed: Some(error) },
-        };
-        match &ops[..] {
-            [Op::Call { request, .. }] if !caller.batcher.machine.is_simulated() => {
-                match caller.change(request).await {
-                    Ok(done) => StepResults { replies: vec![done], failed: None },
-                    Err(error) => StepResults { replies: vec![], failed: Some(error) },
-                }
-            }
-            _ => caller.batcher.act(ops, tracker).await,
-        }
+        let steps = async { Ok(self.run_steps(host, ops, tracker).await) };
+        let not_run = |error| StepResults { replies: vec![], failed: Some(error) };
+        self.unless_local_failure(steps).await.unwrap_or_else(not_run)
     }
 }
 

@@ -1,9 +1,12 @@
 //! The interface that every transport implements.
 
 use std::io;
+use std::time::Duration;
 
 use quorate_engine::world::{Op, Query, Reply, StepResults, Tracker, WorldError};
 use tokio::io::{AsyncRead, AsyncWrite};
+
+use super::queue::Queue;
 
 /// A byte stream to a port as seen from a host.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -53,6 +56,16 @@ pub trait Machine: Send + Sync {
     async fn lock(&self, holder: &LockHolder) -> Result<(), WorldError> {
         let _ = holder;
         Ok(())
+    }
+
+    /// Returns the host's place in the queue, if only so many of its kind can be busy at once.
+    fn queue(&self) -> Option<&Queue> {
+        None
+    }
+
+    /// Returns how long the user's settings and a jump host allow for a login.
+    async fn login_timeout(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// True if the host is in memory, and runs [`Op::Call`] like any other step.

@@ -11,7 +11,7 @@ use crate::provider::Registry;
 use crate::state::State;
 use crate::state::lost_objects::DecodedHost;
 use crate::value::Text;
-use crate::world::timeout::scaled;
+use crate::world::timeout::{give_host, scaled};
 use crate::world::{Host, Look, Machine, Query, Reply, WorldError};
 
 /// How long a host may take to respond. Most hosts never return, and every plan waits this long.
@@ -20,7 +20,11 @@ const CONTACT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Returns true if a lost host responds promptly.
 pub async fn has_returned(look: &dyn Look, host: &Host) -> bool {
     let query = look.ask(host, vec![Query::Directory { path: "/etc".to_owned() }]);
-    matches!(tokio::time::timeout(scaled(CONTACT_TIMEOUT), query).await, Ok(Ok(_)))
+    tokio::select! {
+        biased;
+        replies = query => replies.is_ok(),
+        () = give_host(look, host, scaled(CONTACT_TIMEOUT)) => false,
+    }
 }
 
 /// Returns a host's machine ID, or `None` if it reports none.

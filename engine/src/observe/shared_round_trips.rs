@@ -57,6 +57,10 @@ impl Look for SharedRoundTrips<'_> {
     async fn login_timeout(&self, host: &Host) -> Duration {
         self.look.login_timeout(host).await
     }
+
+    fn time_in_queue(&self, host: &Host) -> Duration {
+        self.look.time_in_queue(host)
+    }
 }
 
 fn overlaps(probe: &Lookup, host: &Host, queries: &[Query]) -> bool {

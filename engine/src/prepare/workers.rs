@@ -39,6 +39,10 @@ impl Look for WithoutWorkers<'_> {
     async fn login_timeout(&self, host: &Host) -> Duration {
         self.look.login_timeout(host).await
     }
+
+    fn time_in_queue(&self, host: &Host) -> Duration {
+        self.look.time_in_queue(host)
+    }
 }
 
 impl<'a> WithoutWorkers<'a> {

@@ -1043,8 +1043,13 @@ pub trait Look: Send + Sync {
     /// Sends several queries to a host in one round trip. Replies are in query order.
     async fn ask(&self, host: &Host, queries: Vec<Query>) -> Result<Vec<Reply>, WorldError>;
 
-    /// Returns how long the user's own settings allow for a login. Zero if there are none.
+    /// Returns how long the user's own settings or a jump host allow for a login, or else zero.
     async fn login_timeout(&self, _host: &Host) -> Duration {
+        Duration::ZERO
+    }
+
+    /// Returns how long requests to a host have waited in all, because other hosts were busy.
+    fn time_in_queue(&self, _host: &Host) -> Duration {
         Duration::ZERO
     }
 }

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorate_engine::world::timeout::scaled;
+use quorate_engine::world::timeout::{give_host, scaled};
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
 use quorate_transport::error::{TIMED_OUT, world};
 use quorate_transport::services::is_service_query;
@@ -40,10 +40,10 @@ impl<'l> WithDeadline<'l> {
         // Cannot fail: `self` holds the sender.
         let _ = self.has_response.subscribe().wait_for(|has_response| *has_response).await;
         let mut limit = scaled(LIMIT);
-        tokio::time::sleep(limit).await;
+        give_host(self.look, host, limit).await;
         if !self.contacted().contains_key(host) {
             limit = limit.max(self.look.login_timeout(host).await);
-            tokio::time::sleep(limit - scaled(LIMIT)).await;
+            give_host(self.look, host, limit - scaled(LIMIT)).await;
         }
         limit.as_secs()
     }

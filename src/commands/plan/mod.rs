@@ -11,6 +11,7 @@ use quorate_engine::plan::Plan;
 use quorate_engine::scope::Goal;
 
 use crate::args::WorkArgs;
+use crate::backend::PLAN;
 use crate::files::plan_file;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
@@ -56,7 +57,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
     let session = Session::open_for(context, &args.work.variables, options.goal)?;
     let (runtime, _interrupts) =
         runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
-    let locked = session.open_state(context, "plan", Access::Read, args.work.lock_timeout())?;
+    let locked = session.open_state(context, PLAN, Access::Read, args.work.lock_timeout())?;
     let mut made = runtime.block_on(async {
         let events = reporter.events();
         let planning = session.plan(locked.state(), &options, &*events, &mut context.diagnostics);

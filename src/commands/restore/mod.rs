@@ -142,7 +142,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let fetched = args.snapshot.as_ref().map(fetch).transpose();
     let fetched = fetched.inspect_err(|_| {
         downloads::remove_own();
-        runtime.block_on(work.close());
+        runtime.clean_up(work.close());
     });
     let (source, fetched) = fetched?.unzip();
     let (snapshot, dating) = fetched.unzip();
@@ -182,8 +182,8 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         _ => &[],
     };
     let query = condition::query(&session.hosts, final_state, hosts, unreached, is_ok, &interrupts);
-    let condition = runtime.block_on(query).lines;
-    runtime.block_on(work.close());
+    let condition = runtime.block_on(async { Ok(query.await.lines) }).unwrap_or_default();
+    runtime.clean_up(work.close());
     runtime.shutdown_background();
     downloads::remove_all();
     let last = restoring.record().filter(|record| Some(record) != earlier.as_ref());

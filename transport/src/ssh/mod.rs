@@ -1,9 +1,12 @@
 //! The `ssh` transport, based on the OpenSSH client.
 
 mod connect_error;
+mod connector;
+mod jump_host;
 mod master;
 mod readers;
 mod relay;
+mod settings;
 
 use std::collections::HashMap;
 use std::io;
@@ -13,24 +16,26 @@ use std::time::{Duration, Instant};
 use openssh::{ForwardType, Session, Socket, Stdio};
 use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Op, Query, StepResults, Tracker, WorldError};
-use tempfile::TempDir;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::UnixStream;
 use tokio::sync::{Mutex, OnceCell, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use self::master::{Master, socket_dir};
+use self::connect_error::Refusal;
+use self::connector::Connector;
+use self::master::Master;
 use self::readers::Readers;
 use super::connection::Connection;
 use super::error::{self, chain};
 use super::host_lock::Answer::{Locked, LockedBy, Unlocked};
 use super::local::communicate;
 use super::machine::{Answers, LockHolder, Machine, Stream};
+use super::queue::Queue;
 use super::script::{Answer, Request, Scripts, arguments, inline_arguments, reader_arguments};
 use super::shell::Shell;
 use super::{host_lock, sh};
 
-pub(super) use self::master::configured_timeouts;
+pub(super) use self::connector::Shared;
 
 /// Retry delays in milliseconds for opening a session. sshd briefly still counts closed sessions.
 const PAUSES: [u64; 6] = [20, 50, 100, 200, 400, 800];
@@ -44,12 +49,10 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shell on a host, reached over SSH.
 pub struct SshShell {
-    connection: Connection,
+    connector: Arc<Connector>,
     scripts: Scripts,
     command: String,
     reader_command: String,
-    /// The directory for sockets. Removing it prevents new connections.
-    sockets: TempDir,
     link: Mutex<LinkState>,
     lock: Mutex<Option<Lock>>,
 }
@@ -77,18 +80,22 @@ struct LinkState {
 struct Link {
     readers: Readers,
     master: Master,
+    shared: Arc<Shared>,
     needs_relay: OnceCell<bool>,
     forwards: Mutex<HashMap<(String, u16), std::path::PathBuf>>,
 }
 
 impl SshShell {
     /// Creates a shell that connects on first use.
-    pub fn new(connection: Connection, scripts: Scripts) -> Result<SshShell, WorldError> {
+    pub(super) fn new(
+        connection: Connection,
+        scripts: Scripts,
+        shared: Arc<Shared>,
+    ) -> Result<SshShell, WorldError> {
         Ok(SshShell {
             command: format!("sh {}", sh::join(arguments(connection.sudo))),
             reader_command: format!("sh {}", sh::join(reader_arguments(connection.sudo))),
-            sockets: socket_dir(&connection)?,
-            connection,
+            connector: Arc::new(Connector::new(connection, shared)?),
             scripts,
             link: Mutex::default(),
             lock: Mutex::default(),
@@ -110,16 +117,21 @@ impl SshShell {
         {
             return Err(error.clone());
         }
+        let waited_before = self.connector.queue.time_waited();
         let master = self.connect(&mut state).await;
+        let queued = self.connector.queue.time_waited().saturating_sub(waited_before);
+        let is_slow = asked.elapsed().saturating_sub(queued) > 2 * RETRY_TIMEOUT;
+        let shared = &self.connector.shared;
         let link = master.map(|master| {
             Arc::new(Link {
-                readers: Readers::default(),
+                readers: Readers::new(shared.files.idle_readers.clone()),
                 master,
+                shared: shared.clone(),
                 needs_relay: OnceCell::new(),
                 forwards: Mutex::default(),
             })
         });
-        state.is_silent = link.is_err() && (state.is_silent || asked.elapsed() > 2 * RETRY_TIMEOUT);
+        state.is_silent = link.is_err() && (state.is_silent || is_slow);
         state.refused = link.clone().err().map(|error| (Instant::now(), error));
         state.link = link.clone().ok();
         link
@@ -129,9 +141,8 @@ impl SshShell {
         if let Some(Ok(Ok(master))) = state.attempt.try_join_next() {
             return Ok(master);
         }
-        let connection = self.connection.clone();
-        let dir = self.sockets.path().to_owned();
-        let attempt = async move { Master::start(&connection, &dir).await };
+        let connector = self.connector.clone();
+        let attempt = async move { connector.connect().await };
         if !state.is_silent {
             return attempt.await;
         }
@@ -166,9 +177,9 @@ impl SshShell {
         });
         match result_rx.await.unwrap_or(Unlocked) {
             Locked => Ok(Some(Lock { request, end, task })),
-            LockedBy(other) => Err(error::in_use(&self.connection.name, &other)),
+            LockedBy(other) => Err(error::in_use(&self.connector.connection.name, &other)),
             Unlocked => {
-                tracing::warn!(host = %self.connection.name, "cannot lock the host");
+                tracing::warn!(host = %self.connector.connection.name, "cannot lock the host");
                 Ok(None)
             }
         }
@@ -209,6 +220,9 @@ async fn spawn(link: &Link, command: &str) -> Result<Child, openssh::Error> {
         shell.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let outcome = shell.spawn().await;
         drop(shell);
+        if let Err(error) = &outcome {
+            link.shared.failure.record_if_exhausted(error);
+        }
         if outcome.as_ref().is_err_and(is_full) {
             link.readers.close().await;
         }
@@ -257,7 +271,7 @@ impl SshShell {
         if started.as_ref().is_err_and(is_full) {
             // Free the lock's session, or a host that allows too few could never be repaired.
             if self.unlock().await {
-                let host = &self.connection.name;
+                let host = &self.connector.connection.name;
                 tracing::warn!(%host, "released the host lock: sshd allows too few sessions");
             }
             started = spawn(&link, command).await;
@@ -266,9 +280,9 @@ impl SshShell {
             if let Some(line) =
                 link.master.log().lines().find(|line| line.contains("not responding"))
             {
-                return connect_error::refused(&self.connection, line);
+                return Refusal::of_host(line).error(&self.connector.connection, None);
             }
-            let detail = format!("{}: {}.", self.connection.name, chain(&error));
+            let detail = format!("{}: {}.", self.connector.connection.name, chain(&error));
             error::world("Connection failed", detail, "Try again.")
         })?;
         Ok((link, child))
@@ -324,6 +338,8 @@ impl SshShell {
 #[async_trait::async_trait]
 impl Machine for SshShell {
     async fn ask(&self, queries: &[Query]) -> Result<Answers, WorldError> {
+        // A batch continues if its callers are canceled, and so needs the turn itself.
+        let _turn = self.connector.queue.turn().await;
         self.scripts.ask(self, queries).await
     }
 
@@ -350,7 +366,7 @@ impl Machine for SshShell {
     }
 
     async fn command(&self, script: &str) -> Result<std::process::Command, WorldError> {
-        let arguments = sh::join(inline_arguments(script, self.connection.sudo));
+        let arguments = sh::join(inline_arguments(script, self.connector.connection.sudo));
         let link = self.link(None).await?;
         // That `ssh` does not wait for a free session.
         link.readers.end_idle().await;
@@ -358,9 +374,28 @@ impl Machine for SshShell {
     }
 
     async fn lock(&self, holder: &LockHolder) -> Result<(), WorldError> {
+        let may_keep = self.connector.shared.files.locks.try_acquire();
+        let _turn = self.connector.queue.turn().await;
         let mut held = self.lock.lock().await;
         *held = self.take_lock(host_lock::request(holder)).await?;
+        drop(held);
+        match may_keep {
+            Ok(permit) => permit.forget(),
+            // A lock takes open files. This host is only checked, then. Another run is still
+            // refused if it locks any of the hosts whose locks this run keeps.
+            Err(_) => {
+                self.unlock().await;
+            }
+        }
         Ok(())
+    }
+
+    fn queue(&self) -> Option<&Queue> {
+        Some(&self.connector.queue)
+    }
+
+    async fn login_timeout(&self) -> Duration {
+        self.connector.login_timeout().await
     }
 
     async fn close(&self) {
@@ -369,7 +404,7 @@ impl Machine for SshShell {
         let link = self.link.try_lock().ok().map(|mut state| std::mem::take(&mut *state));
         // Stopping ssh blocks for a few milliseconds.
         let _ = tokio::task::spawn_blocking(move || drop(link)).await;
-        let _ = std::fs::remove_dir_all(self.sockets.path());
+        self.connector.close();
     }
 
     fn abandon(&self) {
@@ -378,8 +413,7 @@ impl Machine for SshShell {
             // Leak the guard, so that no new connection can be opened.
             std::mem::forget(state);
         }
-        // A connection attempt in progress fails without this directory.
-        let _ = std::fs::remove_dir_all(self.sockets.path());
+        self.connector.close();
     }
 }
 
@@ -403,12 +437,19 @@ impl Link {
                 let session = &self.master.session;
                 let to = Socket::new(host.to_owned(), port);
                 let request = session.request_port_forward(ForwardType::Local, &*path, to);
-                request.await.map_err(|error| io::Error::other(chain(&error)))?;
+                request.await.map_err(|error| {
+                    self.shared.failure.record_if_exhausted(&error);
+                    io::Error::other(chain(&error))
+                })?;
                 forwards.insert(key, path.clone());
                 path
             }
         };
         drop(forwards);
-        UnixStream::connect(path).await
+        let stream = UnixStream::connect(path).await;
+        if let Err(error) = &stream {
+            self.shared.failure.record_if_exhausted(error);
+        }
+        stream
     }
 }

@@ -6,10 +6,11 @@
 //! Only reads use these shells, because a read can be repeated. So whatever goes wrong with a
 //! reader, the script runs again in a session of its own, which also explains a failure.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_engine::world::timeout::scaled;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zeroize::Zeroizing;
 
 use super::{Child, EXIT_TIMEOUT};
@@ -17,8 +18,11 @@ use crate::local::{MAX_STDERR, MAX_STDOUT, timed_out};
 use crate::script::{Answer, READER_IS_IDLE, Request};
 
 /// The readers of one connection.
-#[derive(Default)]
-pub(super) struct Readers(Mutex<Pool>);
+pub(super) struct Readers {
+    pool: Mutex<Pool>,
+    /// A permit for each idle reader, of any host. Without one, a reader ends after its script.
+    permits: Arc<Semaphore>,
+}
 
 #[derive(Default)]
 enum Pool {
@@ -27,15 +31,19 @@ enum Pool {
     #[default]
     Unproven,
     Open {
-        idle: Vec<Child>,
+        idle: Vec<(Child, OwnedSemaphorePermit)>,
     },
     /// sshd has refused a session, so none is kept that another command may need.
     Closed,
 }
 
 impl Readers {
+    pub fn new(permits: Arc<Semaphore>) -> Readers {
+        Readers { pool: Mutex::default(), permits }
+    }
+
     fn pool(&self) -> MutexGuard<'_, Pool> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns true if reads should use a reader.
@@ -54,7 +62,7 @@ impl Readers {
     /// Takes a reader that waits for a script.
     pub fn take(&self) -> Option<Child> {
         match &mut *self.pool() {
-            Pool::Open { idle } => idle.pop(),
+            Pool::Open { idle } => idle.pop().map(|(reader, _permit)| reader),
             Pool::Unproven | Pool::Closed => None,
         }
     }
@@ -67,11 +75,12 @@ impl Readers {
         let answer = exchange(request, &mut stdin, &mut stdout, &mut stderr).await?;
         if answer.broken.is_none()
             && let Pool::Open { idle } = &mut *self.pool()
+            && let Ok(permit) = self.permits.clone().try_acquire_owned()
         {
             *reader.stdin() = Some(stdin);
             *reader.stdout() = Some(stdout);
             *reader.stderr() = Some(stderr);
-            idle.push(reader);
+            idle.push((reader, permit));
         }
         Some(answer)
     }
@@ -87,7 +96,7 @@ impl Readers {
     pub async fn close(&self) {
         let previous = std::mem::replace(&mut *self.pool(), Pool::Closed);
         let Pool::Open { idle } = previous else { return };
-        for reader in idle {
+        for (reader, _permit) in idle {
             end(reader).await;
         }
     }

@@ -51,7 +51,7 @@ pub fn run(
     let imported = runtime.block_on(async {
         let imported = lost_state::import(&run, locked, &mut context.diagnostics).await;
         session.hosts.close().await;
-        imported
+        Ok(imported?)
     })?;
 
     let registry = &session.inputs.registry;
