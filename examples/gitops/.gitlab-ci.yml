@@ -11,9 +11,14 @@ default:
   # Set the digest of an image that you have verified.
   image: ghcr.io/quorate/quorate@sha256:0000000000000000000000000000000000000000000000000000000000000000
   tags: [$CLUSTERS_RUNNER]
+  # GitLab's default of one hour would kill the rollout of a large cluster.
+  timeout: 24h
 
 variables:
   QUORATE_ACTOR: $GITLAB_USER_LOGIN/job-$CI_JOB_ID
+  # The credentials for states in this project. Variables in its settings take precedence.
+  QUORATE_HTTP_USERNAME: gitlab-ci-token
+  QUORATE_HTTP_PASSWORD: $CI_JOB_TOKEN
   CLUSTERS_RUNNER: saas-linux-small-amd64
   REVIEW_RUNNER: saas-linux-small-amd64
   ONLY_WAVE: $[[ inputs.wave ]]

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use clap::Args as ClapArgs;
-use quorate_engine::config::Missing;
+use quorate_engine::config::{Config, Missing};
 use quorate_engine::evaluation::validate::{unknown_variables, validate};
 
 use crate::args::VariableArgs;
@@ -29,14 +29,19 @@ pub struct ValidateArgs {
 
 /// Validates the configuration and its lock file without reading the hosts or the state.
 pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
-    let outcome = check(context, &args.variables).map_err(|stop| match stop {
+    let config = context.config();
+    let backend = config.as_ref().ok().map(backend_type);
+    let outcome = config.and_then(|config| check(context, config, &args.variables));
+    let outcome = outcome.map_err(|stop| match stop {
         Stop::Failed(diagnostic) => context.diagnostics.error(*diagnostic).into(),
         stop => stop,
     });
     if args.json {
         // The diagnostics are part of the JSON, so take them to avoid printing them twice.
         let messages = std::mem::take(&mut context.diagnostics);
-        let shown = validation_json(&context.ui.invocation.complete(&messages), &context.sources);
+        let mut shown =
+            validation_json(&context.ui.invocation.complete(&messages), &context.sources);
+        shown["backend"] = backend.into();
         context.ui.line(format_args!("{shown:#}"))?;
         return Ok(Exit::of(&messages));
     }
@@ -52,8 +57,13 @@ pub fn run(context: &mut Context, args: &ValidateArgs) -> Result<Exit, Stop> {
     Ok(Exit::Success)
 }
 
-fn check(context: &mut Context, args: &VariableArgs) -> Result<(), Stop> {
-    let config = context.config()?;
+/// Returns the type of the backend, by which a pipeline can refuse a local state without `init`.
+fn backend_type(config: &Config) -> String {
+    let block = config.settings.backend.as_ref();
+    block.and_then(|block| block.label.as_deref()).unwrap_or("local").to_owned()
+}
+
+fn check(context: &mut Context, config: Config, args: &VariableArgs) -> Result<(), Stop> {
     let variables = if args.given.is_empty() {
         unknown_variables(&config).collect()
     } else {

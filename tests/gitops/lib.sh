@@ -19,7 +19,7 @@ identity() { (cd "$work" && QUORATE_IDENTITY=$work/$1.txt quorate init) | sed -n
 # The settings of every runner, and the secrets of those that may reach the hosts.
 ssh-keygen -q -t ed25519 -N '' -f "$work/key"
 cat >"$work/settings" <<END
-export AWS_ENDPOINT_URL_S3=http://127.0.0.1:$(cat "$work/port") LOCK_TIMEOUT=0s
+export AWS_ENDPOINT_URL_S3=http://127.0.0.1:$(cat "$work/port") LOCK_TIMEOUT=0s AWS_EC2_METADATA_DISABLED=true
 export QUORATE_ALLOW=root_dir=$work/hosts,etcd_mirror=$work/mirror,bucket=https://s3.invalid/backups/etcd
 END
 cat >"$work/secrets" <<END
