@@ -64,8 +64,7 @@ pub fn instead_of(kind: Kind, setting: &str) -> Option<&'static str> {
         | "role_arn"
         | "assume_role"
         | "assume_role_with_web_identity" => {
-            "Remove it and set the credentials in the environment. For a profile, which can assume \
-             a role:\n  eval \"$(aws configure export-credentials --profile NAME --format env)\""
+            "Remove it, and select a profile with AWS_PROFILE. A profile can also assume a role."
         }
         "workspace_key_prefix" => {
             "Remove it: there are no workspaces. Use a separate directory and key per cluster."

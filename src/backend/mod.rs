@@ -5,6 +5,7 @@
 
 pub mod audit;
 pub mod missing_state;
+pub mod proof;
 pub mod store_errors;
 pub mod versions;
 
@@ -20,11 +21,11 @@ use quorate_engine::config::{self, SettingsBlock, settings_of};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::provider::Env as _;
 use quorate_engine::state::{
-    Backend, Holder, Lease as _, LockRequest, LockedState, Overwrite, Signing, StoreError,
+    Backend, Holder, LockRequest, LockedState, Overwrite, Signing, StoreError,
 };
 use quorate_engine::suggest::did_you_mean;
 use quorate_engine::value::Value;
-use quorate_providers::backend::{Kind, Settings, open};
+use quorate_providers::backend::{AwsEnvironment, Kind, SettingError, Settings, open};
 use serde_json::{Value as Json, json};
 
 use crate::args::terraform_names;
@@ -167,14 +168,24 @@ pub fn connect(
     trust::check(environment, "backend", settings.urls())?;
     let text = |name: &str| environment.get(name).and_then(|value| value.into_string().ok());
     let settings = settings.clone().completed(text);
-    let backend = open(&settings, JOURNAL.into()).map_err(|error| {
-        let kind = settings.kind().name();
-        Diagnostic::error("Invalid backend", format!("In the backend {kind:?}, {error}."))
-    })?;
+    let aws = AwsEnvironment { variable: &text, is_confined: environment.confinement().is_some() };
+    let backend =
+        open(&settings, JOURNAL.into(), aws).map_err(|error| unusable(&settings, &error))?;
     let journal = backend.journal();
     trust::check_link(environment, journal.path())?;
     trust::check_link(environment, &journal.backup())?;
     Ok(backend)
+}
+
+fn unusable(settings: &Settings, error: &SettingError) -> Diagnostic {
+    if let SettingError::NoAccessKey(reason) = error {
+        let detail = format!("The backend \"s3\" requires an access key. {reason}");
+        let help = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or select a profile with \
+                    AWS_PROFILE.";
+        return Diagnostic::external("No credentials for the state", detail).help(help);
+    }
+    let kind = settings.kind().name();
+    Diagnostic::error("Invalid backend", format!("In the backend {kind:?}, {error}."))
 }
 
 /// Opens the configured backend. Fails if it differs from the one that `init` saved.
@@ -296,33 +307,6 @@ fn is_read_only(error: &StoreError) -> bool {
     matches!(source.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied)
 }
 
-/// Verifies that the server's lock excludes a second run. Some object stores accept a conditional
-/// write but ignore the condition.
-pub fn verify_locking(context: &Context, backend: &dyn Backend) -> Result<(), Stop> {
-    if !backend.has_lock_on_server() {
-        return Ok(());
-    }
-    let runs = [holder(&context.environment, "init"), holder(&context.environment, "init")];
-    let taken = runs.iter().try_for_each(|run| context.locks.take(backend, run).map(drop));
-    context.locks.release()?;
-    // Other lock errors are reported by the commands that lock. Reading the state needs no lock.
-    match taken {
-        Ok(()) => Err(no_lock(&backend.location()).into()),
-        Err(_) => Ok(()),
-    }
-}
-
-fn no_lock(place: &str) -> Diagnostic {
-    let detail = format!(
-        "The server granted the lock on {place} to two runs at the same time. Concurrent runs \
-         could change the same hosts."
-    );
-    Diagnostic::error("State locking does not work", detail).help(
-        "Use another server. An S3-compatible store must honor \"If-None-Match\" on writes, and an \
-         HTTP backend must respond with 423 while the state is locked.",
-    )
-}
-
 /// Reads the state without locking it, for `-lock=false`.
 pub fn unlocked(
     context: &mut Context,
@@ -348,6 +332,9 @@ fn check_access(context: &mut Context, locked: &LockedState, access: Access) -> 
 
 fn print_waiting(by: Option<&Holder>) {
     let by = by.map_or_else(String::new, |Holder { who, operation, since, .. }| {
+        if operation.is_empty() {
+            return format!(", held by {who} since {since}");
+        }
         format!(", held by {who} for \"{operation}\" since {since}")
     });
     stderr::print_line(format_args!("Waiting for the state lock{}.", clean(&by)));

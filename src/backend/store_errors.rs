@@ -60,9 +60,15 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
              again:\n  {}\nDelete the journal only if none of its objects still exists.",
             Quorate::StatePush.with_all(["-force", "FILE"])
         )),
-        StoreError::Io { .. } | StoreError::Backend { .. } => {
+        StoreError::Io { .. } | StoreError::Backend { .. } | StoreError::Denied { .. } => {
             Diagnostic::external("Cannot access the state", detail)
         }
+        StoreError::ForeignContent { .. } => Diagnostic::external("Not a Quorate state", detail)
+            .help(
+                "Check the backend's address and credentials. Quorate needs an address of its own. \
+                 If its state was there before, restore an earlier version in the backend.",
+            ),
+        StoreError::Misplaced { place, variable, .. } => misplaced(&detail, place, *variable),
         StoreError::Changed { .. } => Diagnostic::external("State has changed", detail).help(
             "Another process wrote the state after this run read it. This run's changes are safe \
              in its journal. Run the command again.",
@@ -76,6 +82,25 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
         StoreError::NotUnlocked { .. } => Diagnostic::error("Cannot unlock the state", detail),
         StoreError::Refused { .. } => Diagnostic::error("Cannot replace the state", detail),
     }
+}
+
+/// Explains a state that Quorate 0.1.0 has written to another place than the configured one. Its
+/// signature names the configured place, so a copy of the object is valid there.
+fn misplaced(detail: &str, place: &str, variable: Option<&str>) -> Diagnostic {
+    let (cause, otherwise) = match variable {
+        Some(variable) => (format!("took the endpoint from {variable}"), help!("unset {variable}")),
+        None => (
+            "ignored \"bucket\" with this endpoint".to_owned(),
+            help!("set use_path_style = true, and run \"{}\"", Quorate::Init.with("-reconfigure")),
+        ),
+    };
+    let detail = format!("{detail} Quorate 0.1.0 {cause}, and wrote there. Nothing was changed.");
+    Diagnostic::error("State is in another location", detail).help(help!(
+        "Copy that object unchanged to {place} with your S3 client, which keeps its signature \
+         valid. Delete the original once everyone has upgraded Quorate. If it belongs to another \
+         cluster, {}.",
+        otherwise
+    ))
 }
 
 /// Returns the recovery instructions for a corrupt state.

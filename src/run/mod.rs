@@ -1,5 +1,6 @@
 //! What the commands that change hosts share: the session, progress and their last lines.
 
+mod bucket_region;
 pub mod condition;
 pub mod maintenance;
 pub mod new_keys;

@@ -35,6 +35,7 @@ use quorate_transport::Hosts;
 use quorate_transport::login::Login;
 use tokio::sync::watch;
 
+use super::bucket_region;
 use crate::args::{VariableArgs, WorkArgs};
 use crate::backend::{self, WORKING_DIR, audit, missing_state, versions};
 use crate::files::releases;
@@ -63,6 +64,8 @@ pub struct Session {
     pub releases: Arc<ReleaseStore>,
     /// The sign commands of the working directory.
     signers: Arc<Signers>,
+    /// The environment, which grants a confined configuration its buckets.
+    environment: Environment,
 }
 
 /// What a run does with the state.
@@ -322,7 +325,8 @@ impl Session {
         let inputs = Inputs { config, variables, registry, files, now };
         let hosts = Arc::new(hosts());
         let disk = Arc::default();
-        Ok(Session { inputs, config_graph, identity, disk, hosts, releases, signers })
+        let environment = context.environment.clone();
+        Ok(Session { inputs, config_graph, identity, disk, hosts, releases, signers, environment })
     }
 
     /// Checks before the first step that the run can encrypt and decrypt its secrets, and that it
@@ -451,6 +455,9 @@ impl Session {
             return Err(error.clone().into());
         }
         warn_about_plan(&planning.plan, state, || self.identity.public_keys(), diagnostics);
+        for warning in bucket_region::check(&self.environment, &planning.plan).await? {
+            diagnostics.push(warning);
+        }
         self.releases.fetch_planned(&planning.plan, &observed)?;
         Ok(PlanResult { planning, observed })
     }

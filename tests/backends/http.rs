@@ -236,10 +236,7 @@ fn crashed_run_is_reported_and_its_lock_can_be_forced() {
     let lock = r#"{"ID":"dead","Operation":"apply","Who":"bob@desk","Created":"then","Path":"/w"}"#;
     fs::write(gitlab.dir.path().join("lock"), lock).unwrap();
     let message = machine.fails("plan");
-    assert!(
-        message.contains("by bob@desk") && message.contains("The lock ID is dead"),
-        "{message}"
-    );
+    assert!(message.contains("is locked by bob@desk since then. The lock ID is dead"), "{message}");
     assert!(machine.fails("plan -lock-timeout=1s").contains("State locked"));
     machine.succeeds("plan -lock=false");
     machine.fails("force-unlock -force other");
@@ -380,4 +377,52 @@ fn redirected_write_is_a_failure() {
     machine.succeeds("apply -auto-approve");
     gitlab.answer(&["POST /state 301".to_owned()]);
     assert!(machine.fails("state rm terraform_data.x[0]").contains("redirects are not followed"));
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn wrong_answer_is_never_an_empty_or_a_damaged_state() {
+    let terraform = r#"{"version": 4, "terraform_version": "1.9.0", "serial": 1, "resources": []}"#;
+    for (file, content, expected) in [
+        ("no-project", "", "the project does not exist"),
+        ("endless", "", "the response is larger than 128 MiB"),
+        ("state", "<html>Sign in</html>", "returned a web page"),
+        ("state", terraform, "returned a Terraform state"),
+    ] {
+        let gitlab = Gitlab::start();
+        let machine = gitlab.machine(1);
+        machine.succeeds("init");
+        fs::write(gitlab.dir.path().join(file), content).unwrap();
+        let address = format!("http://127.0.0.1:{}/state", gitlab.port());
+        for command in ["init", "plan", "plan -offline", "state pull"] {
+            let message = machine.fails(command);
+            assert!(message.contains(expected) && message.contains(&address), "{message}");
+            assert!(!message.contains("-force"), "{command}: {message}");
+        }
+        assert!(gitlab.machine_without_keys(1).fails("init").contains(expected));
+    }
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn init_fails_if_the_lock_does_and_only_warns_of_a_reader() {
+    let gitlab = Gitlab::start();
+    let machine = gitlab.machine(1);
+    gitlab.answer(&["POST /state/lock 404".to_owned()]);
+    assert!(machine.fails("init").contains("Locking http://"));
+    gitlab.answer(&["POST /state/lock 403".to_owned()]);
+    assert!(machine.succeeds("init").contains("Backend is read-only"));
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn outage_is_waited_out_by_default() {
+    let gitlab = Gitlab::start();
+    let mut machine = gitlab.machine(1);
+    machine.environment.retain(|(name, _)| *name != RETRY.0);
+    machine.environment.push(("QUORATE_HTTP_RETRY_WAIT_MIN", "0".to_owned()));
+    machine.succeeds("init");
+    gitlab.answer(&vec!["POST /state 503".to_owned(); 10]);
+    machine.succeeds("apply -auto-approve");
+    assert_eq!(gitlab.stored("answers"), "");
 }

@@ -3,10 +3,13 @@ A file named "cut" in the state directory injects a write fault: "before" or "af
 connection before or after the state is stored, "hang" never responds, and "lost" stores one write
 but returns 502. An optional number after the word is how many writes succeed first.
 A line "METHOD PATH STATUS" in the file "answers" makes one such request only return that status.
+The file "no-project" makes it answer as GitLab does for an unknown project, and "endless" makes the
+state endless. Like GitLab, it reports a lock with the operation and the path of the refused request.
 An optional second argument enables mutual TLS. It names a directory that contains "server.pem",
 "server.key" and "ca.pem"."""
 
 import base64
+import contextlib
 import http.server
 import json
 import os
@@ -29,6 +32,14 @@ class Handler(http.server.BaseHTTPRequestHandler):
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)
+
+    def answer_endlessly(self):
+        self.send_response(200)
+        self.end_headers()
+        self.close_connection = True
+        with contextlib.suppress(OSError):
+            while True:
+                self.wfile.write(b" " * 2**20)
 
     def lock(self):
         try:
@@ -58,6 +69,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.headers.get("Authorization") != USER:
             self.answer(401)
             return True
+        if os.path.exists("no-project"):
+            self.answer(404, b'{"message":"404 Project Not Found"}')
+            return True
         lines = open("answers").read().splitlines() if os.path.exists("answers") else []
         request = "%s %s " % (self.command, self.path.partition("?")[0])
         for line in lines:
@@ -72,8 +86,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         if self.is_refused():
             return
+        if os.path.exists("endless"):
+            return self.answer_endlessly()
         if not os.path.exists("state"):
-            return self.answer(404)
+            return self.answer(404, b'{"message":"404 Not found"}')
         with open("state", "rb") as file:
             self.answer(200, file.read())
 
@@ -88,7 +104,10 @@ class Handler(http.server.BaseHTTPRequestHandler):
                 with open("lock", "xb") as file:
                     file.write(text)
             except FileExistsError:
-                return self.answer(423, self.lock() or b"")
+                asked, stored = json.loads(text), json.loads(self.lock() or "{}")
+                info = {name: asked[name] for name in ("Operation", "Path")}
+                info |= {name: stored.get(name, "") for name in ("ID", "Who", "Created")}
+                return self.answer(423, json.dumps(info).encode())
             return self.answer(200)
         if held is not None and query != "ID=" + json.loads(held)["ID"]:
             return self.answer(423, held)

@@ -15,7 +15,10 @@ mod http;
 mod offline;
 mod proxy;
 mod recipients;
+mod regions;
 mod s3;
+mod s3_credentials;
+mod s3_locations;
 mod signing;
 mod tls;
 
@@ -23,6 +26,8 @@ mod tls;
 struct Server {
     process: Child,
     port: u16,
+    /// The directory of a server that keeps files.
+    _data: Option<tempfile::TempDir>,
 }
 
 impl Server {
@@ -31,7 +36,7 @@ impl Server {
         let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
         let mut line = String::new();
         BufReader::new(process.stdout.take().unwrap()).read_line(&mut line).unwrap();
-        Server { process, port: line.trim().parse().unwrap() }
+        Server { process, port: line.trim().parse().unwrap(), _data: None }
     }
 }
 
@@ -84,6 +89,7 @@ impl Machine {
     fn command(&self, line: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.env_clear().env("HOME", self.dir.path()).env("USER", "ada");
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.current_dir(self.dir.path()).args(line.split_whitespace());
         command

@@ -1,17 +1,36 @@
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::io::Write as _;
+use std::net::TcpListener;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use super::proxy::{Cut, Proxy};
 use super::{Machine, Server};
 
-/// Starts the S3 server that `tests/run-backends` installs.
+/// The ID and the secret of MinIO's default key. The other server accepts any key.
+pub(super) const KEY: &str = "minioadmin";
+
+/// Starts a server with the bucket `states`: MinIO if `tests/run-backends` names it, or else moto.
 pub(super) fn start() -> Server {
-    start_as(&[])
+    let Some(minio) = std::env::var_os("QUORATE_MINIO") else { return start_as(&[]) };
+    let data = tempfile::tempdir().unwrap();
+    let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+    let mut command = Command::new(minio);
+    command.args(["server", "--quiet", "--address", &format!("127.0.0.1:{port}")]);
+    // It would otherwise look for updates, and open its console on all interfaces.
+    command.env_clear().envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
+    command.arg(data.path().join("data")).env("HOME", data.path());
+    let process = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut server = Server { process, port, _data: Some(data) };
+    while request(&server, "PUT", "/states", "").is_none() {
+        assert!(server.process.try_wait().unwrap().is_none(), "MinIO has exited");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    server
 }
 
-fn start_as(arguments: &[&str]) -> Server {
+/// Starts moto, with the faults that `s3_server.py` describes.
+pub(super) fn start_as(arguments: &[&str]) -> Server {
     let python = std::env::var("QUORATE_S3_PYTHON").expect("tests/run-backends sets it");
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/backends/s3_server.py");
     let mut command = Command::new(python);
@@ -31,7 +50,6 @@ fn machine_at(port: u16, count: usize) -> Machine {
     key            = "prod/etcd.json"
     region         = "us-east-1"
     endpoint       = "http://127.0.0.1:{port}"
-    use_path_style = true
     retry_max      = 1
   }}
 }}
@@ -40,7 +58,7 @@ resource "terraform_data" "x" {{
 }}
 "#
     );
-    let secret = [("AWS_ACCESS_KEY_ID", "ada"), ("AWS_SECRET_ACCESS_KEY", "hunter2-s3")];
+    let secret = [("AWS_ACCESS_KEY_ID", KEY), ("AWS_SECRET_ACCESS_KEY", KEY)];
     Machine::new(&main, &secret)
 }
 
@@ -55,7 +73,7 @@ fn lifecycle_over_s3() {
     assert_eq!(first.succeeds("state list").lines().count(), 3);
     second.succeeds("init");
     second.succeeds("plan -detailed-exitcode");
-    assert!(!super::any_file_contains(first.dir.path(), "hunter2-s3"));
+    assert!(!super::any_file_contains(first.dir.path(), KEY));
     second.succeeds("destroy -auto-approve");
     assert_eq!(first.succeeds("state list").lines().count(), 0);
 }
@@ -76,18 +94,17 @@ fn concurrent_applies_lose_no_changes() {
     first.succeeds("plan -detailed-exitcode");
 }
 
-/// Writes an object directly, as if a crashed client had left it.
-fn put(server: &Server, path: &str, text: &str) {
-    let mut stream = TcpStream::connect(("127.0.0.1", server.port)).unwrap();
-    let (port, length) = (server.port, text.len());
-    let head = format!(
-        "PUT {path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nContent-Length: {length}\r\n\
-         Connection: close\r\n\r\n"
-    );
-    stream.write_all(format!("{head}{text}").as_bytes()).unwrap();
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).unwrap();
-    assert!(answer.contains(" 200 "), "{answer}");
+/// Sends a request without Quorate. Returns the body of the response, unless that is an error.
+pub(super) fn request(server: &Server, method: &str, path: &str, body: &str) -> Option<String> {
+    let mut curl = Command::new("curl");
+    curl.args(["-sf", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3", "-X", method]);
+    curl.args(["-u", &format!("{KEY}:{KEY}"), "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD"]);
+    curl.args(["-H", "Content-Type: application/octet-stream", "--data-binary", "@-"]);
+    curl.arg(format!("http://127.0.0.1:{}{path}", server.port));
+    let mut process = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    process.stdin.take().unwrap().write_all(body.as_bytes()).unwrap();
+    let output = process.wait_with_output().unwrap();
+    output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
 }
 
 #[test]
@@ -99,7 +116,7 @@ fn stale_lock_names_its_holder_and_is_released_by_id() {
     machine.succeeds("apply -auto-approve");
     let lock = r#"{"id":"dead","who":"bob@desk","pid":7,"operation":"apply","since":"then",
         "directory":"/w"}"#;
-    put(&server, "/states/prod/etcd.json.lock", lock);
+    request(&server, "PUT", "/states/prod/etcd.json.lock", lock).unwrap();
     let message = machine.fails("plan");
     assert!(
         message.contains("by bob@desk") && message.contains("The lock ID is dead"),
@@ -111,7 +128,7 @@ fn stale_lock_names_its_holder_and_is_released_by_id() {
 }
 
 /// The path of the state. A run writes it twice: at the start and at the end.
-const STATE: &str = "/states/prod/etcd.json";
+pub(super) const STATE: &str = "/states/prod/etcd.json";
 
 #[test]
 #[ignore = "needs servers; tests/run-backends"]
@@ -179,4 +196,46 @@ fn failed_final_write_loses_no_changes() {
     machine.succeeds("apply -auto-approve");
     assert!(!machine.file("quorate.journal").exists(), "the journal is merged into the state");
     other.succeeds("plan -detailed-exitcode");
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn quirk_of_bare_etags_is_handled_and_a_store_that_replaces_nothing_is_rejected() {
+    let server = start_as(&["bare-etags"]);
+    let machine = machine(&server, 2);
+    machine.succeeds("init");
+    machine.succeeds("apply -auto-approve");
+    machine.succeeds("destroy -auto-approve");
+
+    let server = start_as(&["never-matches"]);
+    let message = self::machine(&server, 1).fails("init");
+    assert!(message.contains("refuses \"If-Match\""), "{message}");
+    assert_eq!(request(&server, "GET", "/states/prod/etcd.json.lock", ""), None);
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn quirk_of_an_outage_and_a_rate_limit_is_waited_out() {
+    let server = start_as(&["overloaded"]);
+    let machine = machine(&server, 2);
+    let main = std::fs::read_to_string(machine.file("main.hcl")).unwrap();
+    std::fs::write(machine.file("main.hcl"), main.replace("retry_max", "# retry_max")).unwrap();
+    machine.succeeds("init");
+    machine.succeeds("apply -auto-approve");
+    machine.succeeds("plan -detailed-exitcode");
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
+fn quirk_of_a_read_only_key_or_an_endless_reply_is_reported() {
+    let server = start_as(&[]);
+    let mut machine = machine(&server, 1);
+    machine.environment.push(("AWS_ACCESS_KEY_ID", "reader".to_owned()));
+    assert!(machine.succeeds("init").contains("Backend is read-only"));
+    machine.succeeds("plan -offline");
+    for key in ["endless-200", "endless-404"] {
+        machine.environment.push(("AWS_ACCESS_KEY_ID", key.to_owned()));
+        let message = machine.fails("plan -offline");
+        assert!(message.contains("the response is larger than 128 MiB"), "{key}: {message}");
+    }
 }

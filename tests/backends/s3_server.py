@@ -1,7 +1,18 @@
 """An in-memory S3 server with one bucket. Prints its port. Like GCS, it has no bulk delete.
-With the argument "careless", it ignores If-None-Match. It rejects the access key "expired"."""
+These arguments add a fault:
 
+careless       It ignores If-None-Match.
+bare-etags     Like Ceph, it refuses If-Match with quotes.
+never-matches  It refuses every If-Match.
+overloaded     After the first write of a state, five get 503, and then every second one gets 429.
+
+It rejects the access key "expired", lets "reader" only read, and sends "endless-STATUS" a reply
+without an end. It also serves the key of an IAM role, like a machine's metadata service."""
+
+import itertools
+import json
 import logging
+import re
 import sys
 
 import boto3
@@ -21,13 +32,39 @@ client = boto3.client(
 client.create_bucket(Bucket="states")
 whole = server._server.app
 
+writes = itertools.count()
+ROLE = {"AccessKeyId": "a", "SecretAccessKey": "b", "Token": "c", "Expiration": "2999-01-01T00:00:00Z"}
+
+
+def refusal(environ, key):
+    """Returns the status with which a request is refused, if it is."""
+    method = environ["REQUEST_METHOD"]
+    if method == "POST" and environ["QUERY_STRING"].startswith("delete"):
+        return "501 Not Implemented"
+    if key == "expired" or (key == "reader" and method != "GET"):
+        return "403 Forbidden"
+    if tag := environ.get("HTTP_IF_MATCH"):
+        if "never-matches" in sys.argv or ("bare-etags" in sys.argv and '"' in tag):
+            return "412 Precondition Failed"
+    if "overloaded" in sys.argv and method == "PUT" and environ["PATH_INFO"].endswith(".json"):
+        earlier = next(writes)
+        if 1 <= earlier <= 5:
+            return "503 Slow Down"
+        if earlier % 2:
+            return "429 Too Many Requests"
+    return None
+
 
 def limited(environ, start_response):
-    if environ["REQUEST_METHOD"] == "POST" and environ["QUERY_STRING"].startswith("delete"):
-        start_response("501 Not Implemented", [("Content-Length", "0")])
-        return []
-    if "Credential=expired/" in environ.get("HTTP_AUTHORIZATION", ""):
-        start_response("403 Forbidden", [("Content-Length", "0")])
+    key = "".join(re.findall("Credential=([^/]*)", environ.get("HTTP_AUTHORIZATION", "")))
+    if environ["PATH_INFO"].startswith("/latest/"):
+        start_response("200 OK", [])
+        return [json.dumps(ROLE).encode() if environ["PATH_INFO"].endswith("/role") else b"role"]
+    if key.startswith("endless-"):
+        start_response(key.removeprefix("endless-") + " Endless", [])
+        return itertools.repeat(b" " * 2**20)
+    if status := refusal(environ, key):
+        start_response(status, [("Content-Length", "0")])
         return []
     if "careless" in sys.argv:
         environ.pop("HTTP_IF_NONE_MATCH", None)

@@ -103,8 +103,7 @@ fn lifecycle_over_mutual_tls() {
 
 /// Returns the message after the server has refused a client.
 fn refused(machine: &Machine) -> String {
-    machine.succeeds("init");
-    machine.fails("state list")
+    machine.fails("init")
 }
 
 #[test]

@@ -1,32 +1,11 @@
 //! `init` reports an S3 backend that it cannot read, and says what to do.
 
 use std::fs;
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 
 use super::Workspace;
 use super::saved::{path, refused};
 use super::unreachable_hosts::applied;
-
-/// Starts a server that denies every request as S3 does, and returns its URL.
-fn denying_server() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    std::thread::spawn(move || {
-        let body = "<Error><Code>AccessDenied</Code><Message>Access Denied.</Message></Error>";
-        let response = format!(
-            "HTTP/1.1 403 Forbidden\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
-        for stream in listener.incoming().flatten() {
-            let mut lines = BufReader::new(&stream).lines().map_while(Result::ok);
-            lines.find(String::is_empty);
-            // The client may have closed the connection.
-            let _ = (&stream).write_all(response.as_bytes());
-        }
-    });
-    url
-}
+use super::without_aws::DENYING_SERVER;
 
 fn with_backend(endpoint: &str) -> Workspace {
     let workspace = applied("");
@@ -48,7 +27,7 @@ fn with_backend(endpoint: &str) -> Workspace {
 
 #[test]
 fn init_fails_if_it_cannot_tell_whether_the_state_needs_a_signing_key() {
-    let workspace = with_backend(&denying_server());
+    let workspace = with_backend(&DENYING_SERVER);
     let line = "AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b quorate init -reconfigure";
     let why = refused(&workspace, line, 3);
     assert!(why.contains("AccessDenied (Access Denied). Check the access key"), "{why}");
@@ -58,9 +37,20 @@ fn init_fails_if_it_cannot_tell_whether_the_state_needs_a_signing_key() {
 
 #[test]
 fn missing_access_key_is_named() {
-    let workspace = with_backend("http://127.0.0.1:1");
-    let line = "AWS_METADATA_ENDPOINT=http://127.0.0.1:1 quorate init -reconfigure";
-    let why = refused(&workspace, line, 3);
-    assert!(why.contains("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"), "{why}");
+    let workspace = with_backend(&DENYING_SERVER);
+    let why = refused(&workspace, "AWS_EC2_METADATA_DISABLED=true quorate init -reconfigure", 3);
+    assert!(why.contains("No credentials for the state") && !why.contains("IAM role"), "{why}");
+    let why = refused(&workspace, "AWS_ACCESS_KEY_ID=a quorate init -reconfigure", 3);
+    assert!(why.contains("The key that is set has no secret"), "{why}");
+    let why = refused(&workspace, "quorate init -reconfigure", 3);
+    assert!(why.contains("Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"), "{why}");
     assert_eq!(why.matches("Error performing").count(), 1, "{why}");
+}
+
+#[test]
+fn pull_fails_without_a_state() {
+    let workspace = applied("");
+    fs::create_dir(path(&workspace, "empty")).unwrap();
+    let why = refused(&workspace, "quorate -C empty state pull", 1);
+    assert!(why.contains("There is no state at quorate.state.json"), "{why}");
 }

@@ -37,6 +37,7 @@ mod terraform_json;
 mod unreachable_hosts;
 mod untrusted_configuration;
 mod versions;
+mod without_aws;
 
 use std::fmt::Write as _;
 use std::fs;
@@ -75,7 +76,7 @@ impl Workspace {
         let mut words = line.split_whitespace().peekable();
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate"));
         command.env_clear().env("HOSTNAME", "desk").env("HOME", self.0.path().join("home"));
-        command.current_dir(self.0.path().join("work"));
+        command.envs(without_aws::variables()).current_dir(self.0.path().join("work"));
         while let Some((name, value)) = words.peek().and_then(|word| word.split_once('=')) {
             command.env(name, value);
             words.next();

@@ -174,11 +174,10 @@ fn confined_configuration_cannot_redirect_the_backend_credentials() {
         let why = init("s3", &s3.replace(name, "\"a:b\""), "", 1);
         assert!(why.contains("must not contain ':'"), "{why}");
     }
-    let http =
-        "quorate {\nbackend \"http\" {\nretry_max = 0\naddress = \"http://127.0.0.1:1\"\n}\n}";
-    write(&workspace, "main.hcl", http);
-    let granted = "QUORATE_CONFINE=. QUORATE_ALLOW=backend=http://127.0.0.1:1";
-    succeeds(&workspace, &format!("{granted} quorate init -reconfigure -input=false"));
+    let url = &*super::without_aws::DENYING_SERVER;
+    let why =
+        init("http", &format!("address = \"{url}\""), &format!("QUORATE_ALLOW=backend={url}"), 3);
+    assert!(why.contains("the server returned 403"), "{why}");
 }
 
 #[test]

@@ -287,6 +287,7 @@ impl Workspace {
         command.env_clear().env("PATH", search_path).env("HOME", self.path().join("home"));
         // All labs use the same addresses, so they must not share SSH connections.
         command.env("XDG_RUNTIME_DIR", lab::env("LAB_DIR"));
+        command.env("AWS_EC2_METADATA_DISABLED", "true");
         command.envs(self.variables.iter().copied());
         command
     }

@@ -20,6 +20,8 @@ mod running;
 mod silence;
 mod stories;
 mod summary;
+#[path = "../cli/without_aws.rs"]
+mod without_aws;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -73,6 +75,7 @@ impl Directory {
         let done = Command::new(env!("CARGO_BIN_EXE_quorate"))
             .args(args)
             .env_clear()
+            .envs(without_aws::variables())
             .env("HOME", self.0.path())
             .current_dir(self.0.path())
             .output()

@@ -118,6 +118,34 @@ pub enum StoreError {
         /// The reason, as the end of a sentence.
         reason: String,
     },
+    /// A backend has refused an operation, because of the credentials.
+    #[error("{doing} {place} failed: {reason}")]
+    Denied {
+        /// The operation, such as `locking`.
+        doing: &'static str,
+        /// The location of the state.
+        place: String,
+        /// The reason, as the end of a sentence.
+        reason: String,
+    },
+    /// The address of a remote state returns something that Quorate has not written.
+    #[error("the address {place} returned {content}, not a Quorate state. Nothing was changed")]
+    ForeignContent {
+        /// The location of the state.
+        place: String,
+        /// What it is, such as `a web page`.
+        content: &'static str,
+    },
+    /// The state is not where the settings say, but where Quorate 0.1.0 looked for it.
+    #[error("the state {place} was not found, but there is a state at {found_at}")]
+    Misplaced {
+        /// The configured location.
+        place: String,
+        /// The URL of the object.
+        found_at: String,
+        /// The environment variable that names its server, unless the settings do.
+        variable: Option<&'static str>,
+    },
     /// A lock could not be released.
     #[error("{error}")]
     StillLocked {
@@ -157,5 +185,9 @@ pub(super) fn describe_holder(holder: &Holder) -> String {
     let Holder { id, who, pid, operation, since, directory: dir } = holder;
     let place = if dir.is_empty() { String::new() } else { format!(" in {dir}") };
     let id = if id.is_empty() { String::new() } else { format!(". The lock ID is {id}") };
+    // GitLab does not know the process or its command.
+    if operation.is_empty() {
+        return format!(" by {who} since {since}{id}");
+    }
     format!(" by {who} (process {pid}) for {operation}{place} since {since}{id}")
 }

@@ -2,7 +2,7 @@
 
 use super::recovery;
 use super::replay::{Replay, replay};
-use super::{Backend, Backup, Entry, Seen, Signing, State, StoreError, parse};
+use super::{Backend, Backup, Entry, Seen, Signing, State, StoreError, parse, read_own};
 
 /// The maximum number of attempts to read a state that is being replaced concurrently.
 const MAX_READS: usize = 10;
@@ -26,7 +26,7 @@ impl Loaded {
         signing: &Signing,
         lineage: impl FnOnce() -> String,
     ) -> Result<Loaded, StoreError> {
-        let snapshot = backend.read()?;
+        let snapshot = read_own(backend)?;
         let key = match &snapshot {
             Some(found) => signing.verify(&found.text, &backend.location())?.clone(),
             None => signing.clone(),
@@ -134,7 +134,7 @@ pub fn stored_text(
     backend: &dyn Backend,
     signing: &Signing,
 ) -> Result<Option<Vec<u8>>, StoreError> {
-    let Some(snapshot) = backend.read()? else { return Ok(None) };
+    let Some(snapshot) = read_own(backend)? else { return Ok(None) };
     signing.verify(&snapshot.text, &backend.location())?;
     Ok(Some(snapshot.text))
 }

@@ -109,7 +109,11 @@ impl LockedState {
         let mut locked = LockedState::unread(backend, key, holder, Some(lease));
         match (locked.load(lineage), overwrite) {
             (
-                Err(StoreError::Corrupt { .. } | StoreError::Unverified { .. }),
+                Err(
+                    StoreError::Corrupt { .. }
+                    | StoreError::Unverified { .. }
+                    | StoreError::ForeignContent { .. },
+                ),
                 Overwrite::Forced,
             ) => locked.save_corrupt_copy()?,
             (Err(StoreError::Outdated(..)), Overwrite::Forced) => locked.save_corrupt_copy()?,

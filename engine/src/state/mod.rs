@@ -15,6 +15,7 @@ mod error;
 #[path = "../../testing/faulty_disk.rs"]
 pub mod faulty_disk;
 mod file_format;
+mod foreign_content;
 mod history;
 mod in_progress;
 mod journal;
@@ -59,6 +60,7 @@ pub use backend::{Backend, HeldLocks, JournalLocation, Lease, Seen, Snapshot};
 pub use disk::{Disk, DiskFile, DiskLock, OsDisk};
 pub use error::{Backup, StoreError};
 pub use file_format::{parse, render};
+pub use foreign_content::{foreign_content, read_own};
 pub use history::{BackupTest, RestoreProof, RunRecord};
 pub use in_progress::{Checkpoint, RESUMABLE_FOR, StepProgress, StepRecord, rfc3339};
 pub use journal::Entry;

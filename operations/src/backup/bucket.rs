@@ -9,22 +9,11 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
 use quorate_providers::attrs::typed::Names;
+pub use quorate_providers::backend::AccessKey;
 use quorate_providers::etcd::resource::cluster::{ClusterAttrs, S3};
-use zeroize::Zeroizing;
 
 use super::snapshot_file::parse_timestamp;
 use super::source::{CatalogEntry, SnapshotSource, Upload};
-
-/// The operator's credentials for a bucket. They come from the environment, not from the state, so
-/// they can be read-only, and still work after the hosts' credentials are revoked.
-pub struct AccessKey {
-    /// The access key ID.
-    pub id: String,
-    /// The secret access key.
-    pub secret: Zeroizing<String>,
-    /// The session token of temporary credentials.
-    pub token: Option<Zeroizing<String>>,
-}
 
 /// An object whose download has begun.
 pub struct Opened {
@@ -49,6 +38,11 @@ impl Bucket {
     /// Returns `s3://BUCKET/PREFIX/`.
     pub fn url(&self) -> String {
         format!("s3://{}/{}/", self.0.bucket, self.0.prefix)
+    }
+
+    /// Returns the configured region.
+    pub fn region(&self) -> &str {
+        &self.0.region
     }
 
     /// Returns the URL that requests are sent to, with the bucket and the prefix.
@@ -127,6 +121,7 @@ mod client {
     use object_store::path::Path;
     use object_store::{ClientOptions, GetOptions, ObjectStore as _, RetryConfig};
     use quorate_engine::digest::sha256_hex;
+    use quorate_providers::backend::region_of;
 
     use super::super::listing_filter::ListingFilter;
     use super::{AccessKey, Bucket, CatalogEntry, Opened, Read, S3, io};
@@ -141,23 +136,31 @@ mod client {
         /// Ignores the `AWS_*` settings in the environment, which may be those of the backend.
         fn builder(&self, key: &AccessKey) -> AmazonS3Builder {
             let S3 { bucket, region, endpoint, .. } = &self.0;
-            let mut builder = AmazonS3Builder::new()
+            let mut builder = key
+                .client()
                 .with_client_options(
                     ClientOptions::new()
                         .with_timeout(quorate_engine::world::timeout::scaled(TIMEOUT)),
                 )
                 .with_retry(RetryConfig { max_retries: 5, ..RetryConfig::default() })
                 .with_bucket_name(bucket)
-                .with_region(region)
-                .with_access_key_id(&key.id)
-                .with_secret_access_key(key.secret.as_str());
+                .with_region(region);
             if let Some(url) = endpoint {
                 builder = builder.with_endpoint(url).with_allow_http(url.starts_with("http://"));
             }
-            if let Some(token) = &key.token {
-                builder = builder.with_token(token.as_str());
-            }
             builder
+        }
+
+        /// Asks AWS for the bucket's region. Returns `None` for a missing bucket or another provider.
+        ///
+        /// # Errors
+        /// Fails with the reason, as the end of a sentence, if AWS does not answer.
+        pub async fn region_on_aws(&self) -> Result<Option<String>, String> {
+            let S3 { bucket, region, endpoint, .. } = &self.0;
+            if endpoint.is_some() {
+                return Ok(None);
+            }
+            region_of(&format!("https://s3.{region}.amazonaws.com/{bucket}")).await
         }
 
         pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
@@ -223,6 +226,11 @@ mod client {
 impl Bucket {
     async fn objects(&self, _: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
         Err(io::Error::other("this binary has no S3 client; rebuild it with the default features"))
+    }
+
+    /// Returns `None`, because this binary has no S3 client.
+    pub async fn region_on_aws(&self) -> Result<Option<String>, String> {
+        Ok(None)
     }
 
     /// Always fails, because this binary has no S3 client.

@@ -6,9 +6,10 @@
 
 use object_store::ClientOptions;
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::path::Path;
+use quorate_providers::backend::Connector;
 
 /// Connects a client that sends only `ListObjectsV2` requests.
 #[derive(Debug)]
@@ -16,7 +17,7 @@ pub(super) struct ListingFilter;
 
 impl HttpConnector for ListingFilter {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(FilteredClient(ReqwestConnector::default().connect(options)?)))
+        Ok(HttpClient::new(FilteredClient(Connector::default().connect(options)?)))
     }
 }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::NoAccessKey;
+
 /// The default state file.
 pub const STATE: &str = "quorate.state.json";
 
@@ -91,6 +93,9 @@ pub enum SettingError {
     /// This binary supports only local state.
     #[error("this binary supports only local state: rebuild it with the `remote-state` feature")]
     NotBuilt,
+    /// No source has an access key for the bucket.
+    #[error(transparent)]
+    NoAccessKey(#[from] NoAccessKey),
     /// Required settings are missing.
     #[error("{} missing", settings(.0))]
     Missing(Vec<&'static str>),
@@ -267,20 +272,20 @@ impl Settings {
         Ok(Some(pem.as_bytes().to_vec()))
     }
 
-    /// Returns a setting as a number.
-    pub(super) fn number(&self, name: &'static str, default: u64) -> Result<u64, SettingError> {
-        let Some(text) = self.text(name) else { return Ok(default) };
+    /// Returns a setting as a number, if it is set.
+    pub(super) fn number(&self, name: &'static str) -> Result<Option<u64>, SettingError> {
+        let Some(text) = self.text(name) else { return Ok(None) };
         let not_whole =
             |_| invalid_setting(name, format!("is {text:?}, which is not a whole number"));
-        text.parse().map_err(not_whole)
+        text.parse().map(Some).map_err(not_whole)
     }
 
-    /// Returns a setting as a boolean.
-    pub(super) fn boolean(&self, name: &'static str, default: bool) -> Result<bool, SettingError> {
+    /// Returns a setting as a boolean, if it is set.
+    pub(super) fn boolean(&self, name: &'static str) -> Result<Option<bool>, SettingError> {
         match self.text(name) {
-            None => Ok(default),
-            Some("true") => Ok(true),
-            Some("false") => Ok(false),
+            None => Ok(None),
+            Some("true") => Ok(Some(true)),
+            Some("false") => Ok(Some(false)),
             Some(text) => {
                 Err(invalid_setting(name, format!("is {text:?}, which is neither true nor false")))
             }

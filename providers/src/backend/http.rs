@@ -7,7 +7,8 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
 use quorate_engine::world::timeout::scaled;
@@ -17,10 +18,8 @@ use reqwest::{Client, Method, RequestBuilder, Response, StatusCode, Url};
 use serde::{Deserialize, Serialize};
 
 use super::backend_settings::{SettingError, Settings, invalid_setting};
+use super::limits::{self, TooLarge};
 use super::worker::Worker;
-
-/// The maximum size of a response body, in bytes.
-const LIMIT: usize = 1 << 30;
 
 /// The timeout of one request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
@@ -37,7 +36,8 @@ struct Server {
     lock: Option<(Method, Url)>,
     unlock: Option<(Method, Url)>,
     user: Option<(String, String)>,
-    retries: u32,
+    retry_max: Option<u64>,
+    has_answered: AtomicBool,
     wait: (Duration, Duration),
     journal: PathBuf,
     client: Client,
@@ -85,7 +85,13 @@ impl LockInfo {
 
     fn holder(self) -> Holder {
         let LockInfo { id, operation, who, created, path, pid, .. } = self;
-        Holder { id, who, pid, operation, since: created, directory: path }
+        let known = Holder { id, who, since: created, ..Holder::default() };
+        // GitLab stores only those three fields, and fills the others from the refused request. The
+        // lock would then look like the user's own, and safe to remove.
+        if pid == 0 {
+            return known;
+        }
+        Holder { pid, operation, directory: path, ..known }
     }
 }
 
@@ -114,7 +120,9 @@ impl HttpBackend {
             let method = method(settings, verb, default)?;
             Ok::<_, SettingError>(given.map(|url| (method, url)))
         };
-        let seconds = |name, default| settings.number(name, default).map(Duration::from_secs);
+        let seconds = |name, default| {
+            Ok::<_, SettingError>(Duration::from_secs(settings.number(name)?.unwrap_or(default)))
+        };
         let user = settings.text("username").map(|name| {
             (name.to_owned(), settings.text("password").unwrap_or_default().to_owned())
         });
@@ -125,7 +133,8 @@ impl HttpBackend {
             lock: optional("lock_address", "lock_method", "LOCK")?,
             unlock: optional("unlock_address", "unlock_method", "UNLOCK")?,
             user,
-            retries: u32::try_from(settings.number("retry_max", 2)?).unwrap_or(u32::MAX),
+            retry_max: settings.number("retry_max")?,
+            has_answered: AtomicBool::new(false),
             wait: (seconds("retry_wait_min", 1)?, seconds("retry_wait_max", 30)?),
             journal,
             client: client(settings)?,
@@ -177,7 +186,22 @@ struct HttpResponse {
 impl HttpResponse {
     /// True if a retry of the same request may succeed.
     fn is_transient(&self) -> bool {
-        self.status.is_server_error() || self.status == StatusCode::TOO_MANY_REQUESTS
+        match self.status {
+            StatusCode::TOO_MANY_REQUESTS => true,
+            StatusCode::NOT_IMPLEMENTED => false,
+            status => status.is_server_error(),
+        }
+    }
+
+    /// True if this is GitLab's 404 for a project that does not exist, or that the user cannot see.
+    /// For a state that does not exist yet, its message is "404 Not found".
+    fn is_unknown_project(&self) -> bool {
+        #[derive(Deserialize)]
+        struct Failure {
+            message: String,
+        }
+        let failure = serde_json::from_slice::<Failure>(&self.body);
+        failure.is_ok_and(|failure| failure.message == "404 Project Not Found")
     }
 
     /// True if the lock `id` is no longer held, because `force-unlock` or an earlier attempt whose
@@ -186,6 +210,15 @@ impl HttpResponse {
         let by: LockInfo = serde_json::from_slice(&self.body).unwrap_or_default();
         matches!(self.status.as_u16(), 409 | 423) && by.id != id
     }
+}
+
+/// The reason why a request has no response.
+#[derive(Debug, thiserror::Error)]
+enum NoResponse {
+    #[error("{0}")]
+    Connection(String),
+    #[error(transparent)]
+    TooLarge(#[from] TooLarge),
 }
 
 /// Returns the `Retry-After` delay. The HTTP-date form is ignored.
@@ -222,39 +255,53 @@ impl Server {
 
     async fn retry(&self, request: RequestBuilder) -> Result<HttpResponse, String> {
         let (mut wait, longest) = self.wait;
-        for _ in 0..self.retries {
-            let Some(again) = request.try_clone() else { break };
-            let requested_delay = match Server::once(again).await {
-                Ok(answer) if !answer.is_transient() => return Ok(answer),
-                Ok(answer) => answer.retry_after,
-                Err(_) => None,
+        let started = Instant::now();
+        let mut retries = 0;
+        loop {
+            let attempt = request.try_clone().ok_or("the request cannot be repeated")?;
+            let outcome = self.once(attempt).await;
+            let delay = match &outcome {
+                Ok(answer) if answer.is_transient() => Some(answer.retry_after.unwrap_or(wait)),
+                Err(NoResponse::Connection(_)) => Some(wait),
+                Ok(_) | Err(NoResponse::TooLarge(_)) => None,
             };
-            tokio::time::sleep(requested_delay.unwrap_or(wait)).await;
-            wait = (wait * 2).min(longest);
+            match delay {
+                Some(delay) if self.may_retry(retries, started) => tokio::time::sleep(delay).await,
+                _ => return outcome.map_err(|error| error.to_string()),
+            }
+            retries += 1;
+            wait = wait.saturating_mul(2).min(longest);
         }
-        Server::once(request).await
     }
 
-    async fn once(request: RequestBuilder) -> Result<HttpResponse, String> {
+    fn may_retry(&self, retries: u64, started: Instant) -> bool {
+        if let Some(retry_max) = self.retry_max {
+            return retries < retry_max;
+        }
+        if !self.has_answered.load(Ordering::Relaxed) {
+            return retries < u64::from(limits::RETRIES_OF_FIRST_CONTACT);
+        }
+        started.elapsed() < limits::RETRY_TIME
+    }
+
+    async fn once(&self, request: RequestBuilder) -> Result<HttpResponse, NoResponse> {
         let explained = |error: reqwest::Error| {
             let text = chain(&error.without_url());
             if !text.contains("CertificateRequired") {
-                return text;
+                return NoResponse::Connection(text);
             }
-            format!(
+            NoResponse::Connection(format!(
                 "{text}: the server requires a client certificate; set client_certificate_pem and \
                  client_private_key_pem"
-            )
+            ))
         };
         let mut response = request.send().await.map_err(explained)?;
+        self.has_answered.store(true, Ordering::Relaxed);
         let status = response.status();
         let retry_after = retry_after(&response);
         let mut body = Vec::new();
         while let Some(part) = response.chunk().await.map_err(explained)? {
-            body.extend_from_slice(&part);
-            if body.len() > LIMIT {
-                return Err(format!("the response is larger than {LIMIT} bytes"));
-            }
+            limits::append(&mut body, &part)?;
         }
         Ok(HttpResponse { status, retry_after, body })
     }
@@ -265,11 +312,18 @@ impl Server {
             300..=399 => " (redirects are not followed: configure the final address)",
             401 => ": check the credentials in QUORATE_HTTP_USERNAME and QUORATE_HTTP_PASSWORD",
             403 => ": the user lacks permission",
+            404 if answer.is_unknown_project() => {
+                ": the project does not exist, or the user cannot see it"
+            }
             409 | 423 => ": another run has locked the state",
             429 => ": too many requests. Try again later, or increase retry_max",
             _ => "",
         };
-        self.failed(doing, format!("the server returned {}{hint}", answer.status))
+        let reason = format!("the server returned {}{hint}", answer.status);
+        if matches!(answer.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            return StoreError::Denied { doing, place: self.address.to_string(), reason };
+        }
+        self.failed(doing, reason)
     }
 
     fn held(&self) -> std::sync::MutexGuard<'_, Option<String>> {
@@ -302,7 +356,8 @@ impl Backend for HttpBackend {
             // Some servers return an empty body if no state exists yet.
             200 if answer.body.is_empty() => Ok(None),
             200 => Ok(Some(Snapshot::of(answer.body))),
-            204 | 404 => Ok(None),
+            204 => Ok(None),
+            404 if !answer.is_unknown_project() => Ok(None),
             _ => Err(server.unexpected("reading", &answer)),
         }
     }
@@ -310,6 +365,7 @@ impl Backend for HttpBackend {
     /// Compares the stored state first, because the protocol has no conditional write.
     fn write(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
         let server = &self.0;
+        limits::check_state(text).map_err(|error| server.failed("writing", error.to_string()))?;
         let stored = self.read()?.map_or(Seen::Nothing, |snapshot| snapshot.seen());
         if stored != *over {
             return Err(StoreError::Changed { place: self.location() });

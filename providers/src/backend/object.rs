@@ -5,20 +5,29 @@
 //! Terraform's `use_lockfile`.
 
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use object_store::aws::{AmazonS3, AmazonS3Builder};
+use object_store::client::HttpError;
 use object_store::path::Path;
 use object_store::{
-    Error, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload, PutResult,
-    RetryConfig, UpdateVersion,
+    BackoffConfig, Error, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions, PutPayload,
+    PutResult, RetryConfig, UpdateVersion,
 };
-use quorate_engine::state::{Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError};
+use quorate_engine::state::{
+    Backend, Holder, JournalLocation, Lease, Seen, Snapshot, StoreError, foreign_content,
+};
 use quorate_transport::error::chain;
 
 use super::backend_settings::{SettingError, Settings, invalid_setting};
+use super::s3::address::{Address, FormerBucket};
 use super::worker::Worker;
+use super::{AccessKey, AwsEnvironment, Connector, limits};
+
+/// The longest pause between two attempts, so that a run continues soon after an outage.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
 pub(super) struct ObjectBackend(Arc<Bucket>);
@@ -26,72 +35,81 @@ pub(super) struct ObjectBackend(Arc<Bucket>);
 #[derive(Debug)]
 struct Bucket {
     store: Arc<AmazonS3>,
+    url: String,
+    /// Where Quorate 0.1.0 kept the state, if that was elsewhere, and the builder of its client.
+    former: Option<(FormerBucket, AmazonS3Builder)>,
     place: String,
     state: Path,
     lock: Path,
     journal: PathBuf,
-    /// False if the client has to get its credentials from the machine's IAM role.
-    has_access_key: bool,
+    /// True once the server has accepted an ETag only without its quotes.
+    wants_bare_tags: AtomicBool,
     worker: Worker,
 }
 
 impl ObjectBackend {
-    pub(super) fn new(settings: &Settings, journal: PathBuf) -> Result<Self, SettingError> {
+    pub(super) fn new(
+        settings: &Settings,
+        journal: PathBuf,
+        environment: AwsEnvironment<'_>,
+    ) -> Result<Self, SettingError> {
         let [bucket, key, region] = settings.required(["bucket", "key", "region"])?;
-        // Both become part of the host name, where other characters could name another server.
-        // In a path, Ceph's `tenant:bucket` is valid.
-        let in_bucket = if settings.boolean("use_path_style", false)? { "-._:" } else { "-._" };
-        for (name, text, allowed) in [("bucket", bucket, in_bucket), ("region", region, "-._")] {
-            if let Some(odd) =
-                text.chars().find(|c| !c.is_ascii_alphanumeric() && !allowed.contains(*c))
-            {
-                return Err(invalid_setting(name, format!("must not contain {odd:?}")));
-            }
-        }
+        let address = Address::of(settings)?;
+        let url = address.bucket_url()?;
         let path = |text: &str| {
             Path::parse(text)
                 .map_err(|error| invalid_setting("key", format!("is invalid: {error}")))
         };
-        let store = builder(settings)?.with_bucket_name(bucket).with_region(region).build();
+        let (state, lock) = (path(key)?, path(&format!("{key}.lock"))?);
+        let retry_max = settings.number("retry_max")?;
+        let given = ["access_key", "secret_key", "token"]
+            .map(|name| settings.text(name).map(str::to_owned));
+        let access_key = AccessKey::given_or_found(given, environment, region)?;
+        let client = with_retries(access_key.client(), retry_max)
+            .with_bucket_name(bucket)
+            .with_region(region)
+            // Not every store can delete several objects in one call.
+            .with_disable_bulk_delete(true);
+        let former = address.former_bucket(environment).map(|former| {
+            let client = at_bucket_url(client.clone(), &former.url);
+            (former, client)
+        });
         let unusable =
             |error| invalid_setting("bucket", format!("cannot be used: {}", chain(&error)));
         Ok(ObjectBackend(Arc::new(Bucket {
-            store: Arc::new(store.map_err(unusable)?),
+            store: Arc::new(at_bucket_url(client, &url).build().map_err(unusable)?),
+            url,
+            former,
             place: format!("s3://{bucket}/{key}"),
-            state: path(key)?,
-            lock: path(&format!("{key}.lock"))?,
+            state,
+            lock,
             journal,
-            has_access_key: access_key(settings).is_some(),
+            wants_bare_tags: AtomicBool::new(false),
             worker: Worker::new("bucket")?,
         })))
     }
 }
 
-/// Returns the ID and the secret of the configured access key.
-fn access_key(settings: &Settings) -> Option<(&str, &str)> {
-    Some((settings.text("access_key")?, settings.text("secret_key")?))
+fn with_retries(client: AmazonS3Builder, retry_max: Option<u64>) -> AmazonS3Builder {
+    let retry = RetryConfig {
+        max_retries: retry_max.and_then(|max| usize::try_from(max).ok()).unwrap_or(usize::MAX),
+        retry_timeout: limits::RETRY_TIME,
+        backoff: BackoffConfig { max_backoff: MAX_BACKOFF, ..BackoffConfig::default() },
+    };
+    let retries_of_first_contact = retry_max.is_none().then_some(limits::RETRIES_OF_FIRST_CONTACT);
+    client.with_retry(retry).with_http_connector(Connector { retries_of_first_contact })
 }
 
-/// Configures the client. Without explicit credentials, it uses the instance role or a token.
-fn builder(settings: &Settings) -> Result<AmazonS3Builder, SettingError> {
-    let max_retries = usize::try_from(settings.number("retry_max", 3)?).unwrap_or(usize::MAX);
-    let retry_timeout = Duration::from_secs(60);
-    let mut builder = AmazonS3Builder::from_env()
-        // Not every store can delete several objects in one call.
-        .with_disable_bulk_delete(true)
-        .with_retry(RetryConfig { max_retries, retry_timeout, ..RetryConfig::default() });
-    if let Some(endpoint) = settings.text("endpoint") {
-        builder = builder.with_endpoint(endpoint).with_allow_http(endpoint.starts_with("http://"));
-    }
-    let path_style = settings.boolean("use_path_style", false)?;
-    builder = builder.with_virtual_hosted_style_request(!path_style);
-    if let Some((id, key)) = access_key(settings) {
-        builder = builder.with_access_key_id(id).with_secret_access_key(key);
-    }
-    Ok(match settings.text("token") {
-        Some(token) => builder.with_token(token),
-        None => builder,
-    })
+/// With virtual-hosted requests, `object_store` appends only the key to the endpoint.
+fn at_bucket_url(client: AmazonS3Builder, url: &str) -> AmazonS3Builder {
+    let client = client.with_virtual_hosted_style_request(true);
+    client.with_endpoint(url).with_allow_http(url.starts_with("http://"))
+}
+
+async fn download(store: Arc<AmazonS3>, path: Path) -> Result<Snapshot, Error> {
+    let got = store.get(&path).await?;
+    let tag = got.meta.e_tag.clone();
+    Ok(Snapshot { text: got.bytes().await?.to_vec(), tag })
 }
 
 impl Bucket {
@@ -99,26 +117,24 @@ impl Bucket {
         StoreError::Backend { doing, place: self.place.clone(), reason }
     }
 
-    /// Describes a failed request, as the end of a sentence.
-    fn reason(&self, error: &Error) -> String {
+    /// Describes a failed request.
+    fn error(&self, doing: &'static str, error: &Error) -> StoreError {
         let message = chain(error);
-        let reason = match error_response(&message) {
-            Some(response) => format!("the server responded with {response}"),
-            None => message,
+        let reason = match (element(&message, "Code"), element(&message, "Message")) {
+            (Some("NoSuchBucket"), _) => {
+                format!("the bucket {} does not exist. Create it, or correct the backend", self.url)
+            }
+            (Some(code), Some(text)) => format!("the server responded with {code} ({text})"),
+            _ => message.clone(),
         };
-        if !self.has_access_key {
-            return format!(
-                "{reason}. No access key is set, so Quorate tried this machine's IAM role. To use \
-                 a key, set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-            );
+        if !is_denied(error) {
+            return self.failed(doing, reason);
         }
-        if matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. }) {
-            return format!(
-                "{reason}. Check the access key and its permissions. A command that locks the \
-                 state also needs s3:PutObject and s3:DeleteObject"
-            );
-        }
-        reason
+        let reason = format!(
+            "{reason}. Check the access key and its permissions. A command that locks the state \
+             also needs s3:PutObject and s3:DeleteObject"
+        );
+        StoreError::Denied { doing, place: self.place.clone(), reason }
     }
 
     /// Sends a request. Returns `None` if it fails with an error that the caller expects.
@@ -131,19 +147,78 @@ impl Bucket {
         match self.worker.wait(work).map_err(|reason| self.failed(doing, reason))? {
             Ok(result) => Ok(Some(result)),
             Err(error) if is_expected(&error) => Ok(None),
-            Err(error) => Err(self.failed(doing, self.reason(&error))),
+            Err(error) => {
+                // Quorate 0.1.0 may have worked without this bucket, or without access to it.
+                if is_denied(&error) || matches!(error, Error::NotFound { .. }) {
+                    self.check_former_bucket()?;
+                }
+                Err(self.error(doing, &error))
+            }
         }
     }
 
-    /// Reads an object. Returns `None` if it does not exist.
+    /// Reads an object. Returns `None` if the bucket exists, and the object does not.
     fn get(&self, doing: &'static str, path: &Path) -> Result<Option<Snapshot>, StoreError> {
-        let store = self.store.clone();
-        let path = path.clone();
-        self.request(doing, is_missing, async move {
-            let got = store.get(&path).await?;
-            let tag = got.meta.e_tag.clone();
-            Ok(Snapshot { text: got.bytes().await?.to_vec(), tag })
-        })
+        self.request(doing, is_missing, download(self.store.clone(), path.clone()))
+    }
+
+    /// Fails if there is a state where Quorate 0.1.0 would have written it. It is not moved, since
+    /// it may belong to another configuration, and colleagues may still write it there.
+    fn check_former_bucket(&self) -> Result<(), StoreError> {
+        const DOING: &str = "looking for an earlier location of";
+        let Some((former, client)) = &self.former else { return Ok(()) };
+        let store = client.clone().build().map_err(|error| self.error(DOING, &error))?;
+        let found = self.worker.wait(download(Arc::new(store), self.state.clone()));
+        match found.map_err(|reason| self.failed(DOING, reason))? {
+            Ok(found) if foreign_content(&found.text).is_none() => Err(StoreError::Misplaced {
+                place: self.place.clone(),
+                found_at: format!("{}/{}", former.url, self.state),
+                variable: former.variable,
+            }),
+            // The server of a variable is no part of the configuration, and must not block it.
+            Err(error) if former.variable.is_none() && is_outage(&error) => {
+                Err(self.error(DOING, &error))
+            }
+            // The first part of the key is rarely a valid bucket that these credentials can read.
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the version `tag` of an object. Returns `None` if the object has changed.
+    ///
+    /// Ceph and DigitalOcean Spaces compare `If-Match` with the ETag without its quotes, and so
+    /// refuse the standard form although nothing has changed.
+    fn replace(
+        &self,
+        doing: &'static str,
+        path: &Path,
+        text: &[u8],
+        tag: &str,
+    ) -> Result<Option<PutResult>, StoreError> {
+        let put = |tag: &str| {
+            let version = UpdateVersion { e_tag: Some(tag.to_owned()), version: None };
+            self.put(doing, path, text.to_vec(), PutMode::Update(version))
+        };
+        let has_changed = || {
+            let stored = self.get(doing, path)?.and_then(|stored| stored.tag);
+            Ok::<_, StoreError>(stored.is_none_or(|stored| bare(&stored) != bare(tag)))
+        };
+        if !self.wants_bare_tags.load(Ordering::Relaxed) {
+            let written = put(tag)?;
+            if written.is_some() || has_changed()? {
+                return Ok(written);
+            }
+        }
+        if let Some(written) = put(bare(tag))? {
+            self.wants_bare_tags.store(true, Ordering::Relaxed);
+            return Ok(Some(written));
+        }
+        if has_changed()? {
+            return Ok(None);
+        }
+        let reason = "the server refuses \"If-Match\" with the object's own ETag, so it cannot \
+                      replace a state safely. Use another server";
+        Err(self.failed(doing, reason.to_owned()))
     }
 
     /// Writes an object. Returns `None` if the precondition of `mode` fails.
@@ -173,24 +248,42 @@ impl Bucket {
     fn remove_lock(&self) -> Result<(), StoreError> {
         let store = self.store.clone();
         let path = self.lock.clone();
-        self.request("unlocking", is_missing, async move { store.delete(&path).await }).map(drop)
+        let is_gone = |error: &Error| matches!(error, Error::NotFound { .. });
+        self.request("unlocking", is_gone, async move { store.delete(&path).await }).map(drop)
     }
 }
 
-/// Returns the code and the message of S3's XML error response, which `object_store` exposes only
-/// within its own message. See
-/// <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>.
-fn error_response(text: &str) -> Option<String> {
-    let element = |name: &str| {
-        let (_, rest) = text.split_once(&format!("<{name}>"))?;
-        let (content, _) = rest.split_once(&format!("</{name}>"))?;
-        Some(content.trim_end_matches('.'))
-    };
-    Some(format!("{} ({})", element("Code")?, element("Message")?))
+const NO_TAGS: &str = "the store returns no ETags, which are required to replace objects safely";
+
+fn bare(tag: &str) -> &str {
+    tag.trim_matches('"')
 }
 
+/// Returns an element of S3's XML error response, which `object_store` exposes only within its own
+/// message. See <https://docs.aws.amazon.com/AmazonS3/latest/API/ErrorResponses.html>.
+fn element<'m>(message: &'m str, name: &str) -> Option<&'m str> {
+    let (_, rest) = message.split_once(&format!("<{name}>"))?;
+    let (content, _) = rest.split_once(&format!("</{name}>"))?;
+    Some(content.trim_end_matches('.'))
+}
+
+/// A missing bucket and a server that is no S3 store also answer 404, and neither means "no state".
 fn is_missing(error: &Error) -> bool {
-    matches!(error, Error::NotFound { .. })
+    matches!(error, Error::NotFound { .. }) && element(&chain(error), "Code") == Some("NoSuchKey")
+}
+
+fn is_denied(error: &Error) -> bool {
+    matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
+}
+
+/// True if the server has not judged the request. `object_store` has the status only in its message.
+fn is_outage(error: &Error) -> bool {
+    let first: &(dyn std::error::Error + 'static) = error;
+    let mut causes = std::iter::successors(Some(first), |&cause| cause.source());
+    let message = chain(error);
+    causes.any(|cause| cause.is::<HttpError>())
+        || message.contains("status code: 5")
+        || message.contains("status code: 429")
 }
 
 impl Backend for ObjectBackend {
@@ -203,23 +296,24 @@ impl Backend for ObjectBackend {
     }
 
     fn read(&self) -> Result<Option<Snapshot>, StoreError> {
-        self.0.get("reading", &self.0.state)
+        let state = self.0.get("reading", &self.0.state)?;
+        if state.is_none() {
+            self.0.check_former_bucket()?;
+        }
+        Ok(state)
     }
 
     fn write(&self, text: &[u8], over: &Seen) -> Result<Seen, StoreError> {
         let bucket = &self.0;
-        let mode = match over {
-            Seen::Nothing => PutMode::Create,
-            Seen::Tag(tag) => {
-                PutMode::Update(UpdateVersion { e_tag: Some(tag.clone()), version: None })
+        limits::check_state(text).map_err(|error| bucket.failed("writing", error.to_string()))?;
+        let written = match over {
+            Seen::Nothing => {
+                bucket.put("writing", &bucket.state, text.to_vec(), PutMode::Create)?
             }
-            Seen::Digest(_) => {
-                let reason = "the store returns no ETags, which are required to replace objects \
-                              safely";
-                return Err(bucket.failed("writing", reason.to_owned()));
-            }
+            Seen::Tag(tag) => bucket.replace("writing", &bucket.state, text, tag)?,
+            Seen::Digest(_) => return Err(bucket.failed("writing", NO_TAGS.to_owned())),
         };
-        match bucket.put("writing", &bucket.state, text.to_vec(), mode)? {
+        match written {
             Some(put) => Ok(put.e_tag.map_or_else(|| Seen::text(text), Seen::Tag)),
             None => Err(StoreError::Changed { place: bucket.place.clone() }),
         }
@@ -243,6 +337,15 @@ impl Backend for ObjectBackend {
 
     fn has_lock_on_server(&self) -> bool {
         true
+    }
+
+    fn rewrite_lock(&self) -> Result<(), StoreError> {
+        const DOING: &str = "testing the lock of";
+        let bucket = &self.0;
+        let changed = || bucket.failed(DOING, "it was changed during the test".to_owned());
+        let lock = bucket.get(DOING, &bucket.lock)?.ok_or_else(changed)?;
+        let tag = lock.tag.ok_or_else(|| bucket.failed(DOING, NO_TAGS.to_owned()))?;
+        bucket.replace(DOING, &bucket.lock, &lock.text, &tag)?.map(drop).ok_or_else(changed)
     }
 
     fn force_unlock(&self, id: &str) -> Result<(), StoreError> {

@@ -8,16 +8,16 @@ use clap::{ArgGroup, Args as ClapArgs};
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::config::{Config, DiskFiles, values_of};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::state::{Backend, Overwrite};
+use quorate_engine::state::{Backend, Overwrite, StoreError, read_own};
 use quorate_providers::backend::{Kind, Settings};
 
 use super::configuration::EtcdArgs;
 use super::kubernetes::KubernetesArgs;
 use super::machine::MemberArg;
 use crate::args::switch;
-use crate::backend::{
-    SavedBackend, audit, configured_settings, connect, lock, setting_text, verify_locking,
-};
+use crate::backend::proof::prove_writes;
+use crate::backend::store_errors::state_failed;
+use crate::backend::{SavedBackend, audit, configured_settings, connect, lock, setting_text};
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::ui::MIGRATE;
@@ -80,8 +80,11 @@ pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> 
     given.extend(assignments(context, kind, &args.backend_config)?);
     let settings = configured_settings(block, &given, &mut context.diagnostics)?;
     let backend = connect(&context.environment, &settings)?;
+    if backend.is_remote() {
+        read_own(&*backend)?;
+    }
     if !old.is(&settings) {
-        verify_locking(context, &*backend)?;
+        prove_writes(context, &*backend)?;
         if !args.reconfigure {
             move_state(context, args, &old, backend.clone())?;
         }
@@ -140,6 +143,18 @@ fn file(context: &mut Context, path: &str) -> Result<Vec<(String, String)>, Stop
     texts.collect()
 }
 
+/// The previous backend may be the mistake that the user has just corrected.
+fn old_backend_failed(error: &StoreError) -> Diagnostic {
+    let diagnostic = state_failed(error);
+    if matches!(error, StoreError::Misplaced { .. }) {
+        return diagnostic;
+    }
+    diagnostic.help(help!(
+        "That is the previous backend. If it has no state to copy, run \"{}\".",
+        Quorate::Init.with("-reconfigure")
+    ))
+}
+
 /// Copies the state of the old backend, if it has one.
 fn move_state(
     context: &mut Context,
@@ -148,7 +163,7 @@ fn move_state(
     to: Arc<dyn Backend>,
 ) -> Result<(), Stop> {
     let from = connect(&context.environment, &old.settings)?;
-    if from.read()?.is_none() {
+    if read_own(&*from).map_err(|error| old_backend_failed(&error))?.is_none() {
         return Ok(());
     }
     if !args.migrate_state && !args.force_copy {

@@ -9,7 +9,7 @@ use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::{KnownBackup, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
-use quorate_operations::backup::bucket::{AccessKey, Bucket, Opened};
+use quorate_operations::backup::bucket::{Bucket, Opened};
 use quorate_operations::backup::dating::Dating;
 use quorate_operations::backup::download;
 use quorate_operations::backup::latest::Candidates;
@@ -22,13 +22,13 @@ use quorate_operations::backup::source::{CatalogEntry, SnapshotSource};
 use quorate_providers::etcd_api::DataHash;
 use quorate_transport::Hosts;
 
+use super::access_key::access_key;
 use crate::backend::WORKING_DIR;
 use crate::commands::init;
 use crate::commands::status::members;
 use crate::files::downloads;
 use crate::keys::identity::{LocalIdentity, now};
 use crate::process::context::{Context, Stop};
-use crate::process::environment::Environment;
 use crate::trust;
 use crate::view::meter::ticker;
 use crate::wording::text::rfc3339;
@@ -397,27 +397,6 @@ fn begin(
     context.ui.page().flush()?;
     init::make_dir()?;
     Ok(downloads::create(saved).map_err(|error| download::failed(source, &error))?)
-}
-
-/// Reads the operator's credentials. The `AWS_*` variables may belong to the state backend, so
-/// others take precedence.
-///
-/// The hosts' credentials in the state are not used. The operator's can be read-only, and still
-/// work after those are revoked. `status` needs none: it reads the time of the last upload from the
-/// hosts.
-fn access_key(environment: &Environment, bucket: &Bucket) -> Result<AccessKey, Diagnostic> {
-    let found = ["QUORATE_SNAPSHOT", "AWS"].into_iter().find_map(|prefix| {
-        let get = |name| environment.get(&format!("{prefix}_{name}"))?.into_string().ok();
-        let id = get("ACCESS_KEY_ID")?;
-        let secret = get("SECRET_ACCESS_KEY")?.into();
-        Some(AccessKey { id, secret, token: get("SESSION_TOKEN").map(Into::into) })
-    });
-    found.ok_or_else(|| {
-        let detail = format!("Reading {} requires an access key.", bucket.url());
-        let help = "Set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                    QUORATE_SNAPSHOT_ACCESS_KEY_ID and QUORATE_SNAPSHOT_SECRET_ACCESS_KEY.";
-        Diagnostic::error("No credentials for the bucket", detail).help(help)
-    })
 }
 
 /// Reads a local snapshot. If it is damaged, suggests an intact one in the same directory.

@@ -1,5 +1,6 @@
 //! `quorate snapshot`: saves, lists, verifies and reads etcd snapshots.
 
+pub mod access_key;
 pub mod catalog;
 mod diff;
 mod export;

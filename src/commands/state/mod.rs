@@ -110,10 +110,13 @@ fn pull(context: &mut Context) -> Result<Exit, Stop> {
         context.ui.out.write_all(&stored_text(&*backend, &verifier)?.unwrap_or_default())?;
         return Ok(Exit::Success);
     }
-    // Print nothing if no state has been written yet.
-    if state != State::default() {
-        context.ui.out.write_all(&render(&state)?)?;
+    // Otherwise a backup job would save an empty file, and report success.
+    if state == State::default() {
+        let detail = format!("There is no state at {}.", backend.location());
+        let help = "If this configuration has been applied, check the directory and its backend.";
+        return Err(Diagnostic::error("No state", detail).help(help).into());
     }
+    context.ui.out.write_all(&render(&state)?)?;
     Ok(Exit::Success)
 }
 

@@ -78,6 +78,7 @@ impl Terminal {
         command.env_clear().env("PATH", format!("{}/bin:{}", home.display(), lab::env("PATH")));
         command
             .env("PAGER", "cat")
+            .env("AWS_EC2_METADATA_DISABLED", "true")
             .env("HOME", home)
             .env("XDG_RUNTIME_DIR", home)
             .env("TERM", "dumb");
