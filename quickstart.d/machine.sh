@@ -14,7 +14,7 @@ has() { command -v "$1" >/dev/null; }
 # Like `cannot`, for an obstacle that only another environment removes.
 needs_other_machine() {
   cannot "$1" "use a Linux machine, or a privileged container" \
-    "docker run --rm -it --privileged -v \"\$PWD:/src\" -e CARGO_TARGET_DIR=/build rust:1.95 /src/quickstart"
+    "docker run --rm -it --privileged -v \"\$PWD:/src\" -e CARGO_TARGET_DIR=/build rust:1.100 /src/quickstart"
 }
 
 # Like `cannot`, for a permission that root has, except in a container. root rarely has Cargo.

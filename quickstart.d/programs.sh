@@ -10,7 +10,7 @@ check_build_tools() {
   if [ -n "${QUORATE_BINARY:-}" ]; then
     quorate=$(type -P "$QUORATE_BINARY") || die "QUORATE_BINARY is not executable: $QUORATE_BINARY"
   else
-    has cargo || die "the build needs Rust 1.95 (https://rustup.rs). Or set QUORATE_BINARY."
+    has cargo || die "the build needs Rust 1.100 (https://rustup.rs). Or set QUORATE_BINARY."
     require build-essential:cc || die "the build needs a C compiler. Install build-essential" \
       "on Debian or Ubuntu, or run \"xcode-select --install\" on macOS."
     quorate=${CARGO_TARGET_DIR:-$repository/target}/quick/quorate

@@ -34,7 +34,7 @@ jobs:
           path: ~/.cache/quorate-lab
           key: lab-${{ hashFiles('Cargo.lock', 'tests/lab/**') }}
           restore-keys: lab-
-      - run: rustup toolchain install 1.95.0 && rustup default 1.95.0
+      - run: rustup toolchain install 1.100.1 && rustup default 1.100.1
       - name: Install micromamba
         run: |
           conda create -qy -p "$RUNNER_TEMP/mamba" --override-channels -c conda-forge micromamba=2

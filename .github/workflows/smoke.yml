@@ -38,7 +38,7 @@ jobs:
       - name: Build the archive
         if: ${{ !inputs.packaged }}
         env:
-          RUSTUP_TOOLCHAIN: 1.95.0
+          RUSTUP_TOOLCHAIN: 1.100.1
           RUST_TARGET: ${{ matrix.target }}
         run: |
           sudo apt-get update -q && sudo apt-get install -yq musl-tools
