@@ -1,0 +1,63 @@
+# The settings of the CIS Kubernetes Benchmark that kubeadm lacks, and that break no workload.
+# Edit them or add your own, and apply.
+locals {
+  api_server = {
+    extraArgs = {
+      audit-log-maxage    = 30
+      audit-log-maxbackup = 10
+      audit-log-maxsize   = 100
+      audit-log-path      = "/var/log/kubernetes/audit.log"
+      audit-policy-file   = "/etc/kubernetes/audit/policy.yaml"
+      profiling           = false
+      tls-cipher-suites   = join(",", local.cipher_suites)
+
+      # Ends open watches at a restart. Otherwise they hold up the API server until it is killed.
+      shutdown-watch-termination-grace-period = "5s"
+    }
+    extraVolumes = [
+      {
+        name      = "audit"
+        hostPath  = "/etc/kubernetes/audit"
+        mountPath = "/etc/kubernetes/audit"
+        readOnly  = true
+      },
+      {
+        name      = "audit-log"
+        hostPath  = "/var/log/kubernetes"
+        mountPath = "/var/log/kubernetes"
+        pathType  = "DirectoryOrCreate"
+      },
+    ]
+  }
+
+  controller_manager = { extraArgs = { profiling = false, terminated-pod-gc-threshold = 1000 } }
+  scheduler          = { extraArgs = { profiling = false } }
+  kubelet            = { tlsCipherSuites = local.cipher_suites }
+  files              = { "/etc/kubernetes/audit/policy.yaml" = local.audit_policy }
+
+  cipher_suites = [
+    "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
+    "TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384",
+    "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256",
+    "TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384",
+  ]
+
+  # Records who has changed anything, used a Secret or entered a pod. The first rule that matches
+  # counts. Any level above Metadata would write the contents of Secrets and tokens to the log.
+  audit_policy = <<-EOT
+    apiVersion: audit.k8s.io/v1
+    kind: Policy
+    omitStages: [RequestReceived]
+    rules:
+      - level: Metadata
+        resources:
+          - resources: [secrets, configmaps, pods/attach, pods/exec, pods/portforward]
+          - resources: [nodes/proxy, pods/proxy, services/proxy]
+      - level: None
+        verbs: [get, list, watch]
+      - level: None
+        verbs: [update]
+        resources: [{ group: coordination.k8s.io, resources: [leases] }]
+      - level: Metadata
+  EOT
+}
