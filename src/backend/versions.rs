@@ -6,10 +6,11 @@ use quorate_engine::state::{LockedState, QuorateVersion, State};
 
 use crate::backend::settings_of_dir;
 use crate::process::context::{Context, Stop};
-use crate::run::session::Access;
+use crate::run::session::{Access, registry};
 
 /// Refuses a command that writes, or warns one that only reads, if this version is ruled out.
 pub fn check(context: &mut Context, locked: &LockedState, access: Access) -> Result<(), Stop> {
+    locked.state().check_schema_versions(&registry())?;
     if access == Access::Read {
         warn(context, locked.state());
         return Ok(());

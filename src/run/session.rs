@@ -136,6 +136,7 @@ pub fn peek(context: &mut Context) -> Result<State, Stop> {
 /// Reads and verifies the state of a backend without locking it.
 pub fn peek_at(context: &mut Context, backend: &dyn Backend) -> Result<State, Stop> {
     let state = quorate_engine::state::peek(backend, &signing::verifier(backend)?)?;
+    state.check_schema_versions(&registry())?;
     let unfinished = unfinished(&state).map(|warning| match backend.holder() {
         Some(holder) => run_in_progress(&holder),
         None => warning,

@@ -34,6 +34,7 @@ mod removed_cas;
 mod removed_nodes;
 mod replay;
 mod reseal;
+mod schema_versions;
 mod signing;
 mod store;
 
