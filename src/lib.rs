@@ -14,6 +14,7 @@ mod process;
 mod reference;
 pub mod review;
 mod run;
+mod state_copies;
 mod trust;
 mod ui;
 pub mod view;

@@ -15,5 +15,6 @@ pub mod health;
 mod registry;
 pub mod restore;
 pub mod rolling;
+pub mod state_copies;
 
 pub use registry::registry;

@@ -14,7 +14,8 @@ use crate::backend;
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::lock_state;
+use crate::run::session::{lock_state, registry};
+use crate::state_copies;
 use crate::wording::text::shell_word;
 
 /// How long a read waits for the lock, which another read holds only for a single write.
@@ -37,6 +38,7 @@ pub fn begin(locked: &mut LockedState, settings: Option<&Settings>) {
 
 /// Replaces a state, and records this run with the recipients that the new secrets have.
 pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Result<(), Stop> {
+    next.check_schema_versions(&registry())?;
     begin(locked, None);
     if let Some(run) = &mut locked.run {
         run.recipients = next.used_recipients().cloned().reduce(|common, used| &common | &used);
@@ -45,12 +47,25 @@ pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Resu
     Ok(locked.push(next, overwrite)?)
 }
 
-/// Records how a command ends, and passes its outcome on.
+/// Records how a command ends, copies the state if it has changed, and passes the outcome on.
 pub fn finish(
     context: &mut Context,
     locked: &mut LockedState,
     outcome: Result<Exit, Stop>,
 ) -> Result<Exit, Stop> {
+    let exit = record_exit(context, locked, outcome);
+    if exit != Exit::Interrupted {
+        state_copies::keep(context, locked);
+    }
+    Ok(exit)
+}
+
+/// Records how a command ends. This is the last write of the state, and the caller must copy it.
+pub fn record_exit(
+    context: &mut Context,
+    locked: &mut LockedState,
+    outcome: Result<Exit, Stop>,
+) -> Exit {
     let exit = context.exit_status(outcome);
     if let Err(error) = locked.set_exit_status(exit.code())
         && exit == Exit::Success
@@ -58,7 +73,7 @@ pub fn finish(
         let help = "The history lacks the result of this command. Nothing else is affected.";
         context.diagnostics.push(state_failed(&error).as_warning().help(help));
     }
-    Ok(exit)
+    exit
 }
 
 /// Records that this run has read a secret. The lock is held only for that write.

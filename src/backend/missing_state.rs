@@ -3,6 +3,7 @@
 //! Only the hosts can tell such a clone from a configuration that was never applied, so the refusal
 //! has to wait for them. This says where the state probably is, before they are read.
 
+use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::LockedState;
 
@@ -29,7 +30,10 @@ pub fn warning(locked: &LockedState) -> Option<Diagnostic> {
         "Git has this configuration, but .gitignore keeps {location} out of it. If the cluster \
          exists, its state is probably in the directory where it was last applied."
     );
-    let help = "Run Quorate there. To share the state, add a `backend`: see docs/ci-cd.md.\n\
-                If this configuration has never been applied, there is nothing to do.";
+    let help = help!(
+        "Run Quorate there. If that state is lost, run: {}\nTo share the state, add a `backend`: \
+         see docs/ci-cd.md.\nIf this configuration has never been applied, there is nothing to do.",
+        Quorate::StateRecover
+    );
     Some(Diagnostic::warning("This checkout has no state", detail).help(help))
 }

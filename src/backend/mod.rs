@@ -4,6 +4,7 @@
 //! with the saved settings, so that none runs on an empty state by accident.
 
 pub mod audit;
+pub mod last_state;
 pub mod missing_state;
 pub mod proof;
 pub mod store_errors;

@@ -12,14 +12,15 @@ use quorate_engine::apply::{
 use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Plan, Planning, Schedule};
+use quorate_engine::plan::{Plan, Planning, Schedule, UnreachableHost};
 use quorate_engine::preflight::certificate_start::LaggingHost;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
+use quorate_engine::world::Host;
 
 use crate::args::WorkArgs;
-use crate::backend::audit;
 use crate::backend::store_errors::state_failed;
+use crate::backend::{audit, last_state};
 use crate::files::plan_file;
 use crate::keys::recipients::PendingChange;
 use crate::process::context::{Context, Stop};
@@ -29,6 +30,8 @@ use crate::process::runtime::Runtime;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
 use crate::run::{condition, new_keys};
+use crate::state_copies::reseal::Resealing;
+use crate::state_copies::{self, Copying};
 use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, is_finished, write_next_command};
 
@@ -289,6 +292,10 @@ impl Work<'_> {
     ) -> Result<Exit, Stop> {
         let mut remaining = plan.plan().options.clone();
         let keys = new_keys::Keys::of(locked.state());
+        let former_hosts = state_copies::hosts_of(locked.state());
+        let kept = runtime.block_on(self.keep_state_before(context, plan.plan(), locked));
+        let last_state = kept.inspect_err(|_| runtime.clean_up(self.close()))?;
+        let is_destroy = plan.plan().options.goal == Goal::Destroy;
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed: BTreeSet<_> = plan.plan().changed_hosts().into_iter().cloned().collect();
         let (mut outcome, mut condition) = runtime.block_on(async {
@@ -302,27 +309,32 @@ impl Work<'_> {
             let queried = condition::with_voters(state, changed.clone(), is_in_scope);
             let condition =
                 condition::query(hosts, state, &queried, unreached, is_ok, self.interrupts).await;
-            self.close().await;
+            if self.is_aborted() {
+                hosts.abandon();
+            }
             Ok((outcome, condition.lines))
         })?;
-        // Tasks that are still running after an abort stop when the process exits.
-        runtime.shutdown_background();
-        let mut has_resealed = false;
-        if let Some(change) = recipients {
-            has_resealed = change_recipients(context, change, locked, &mut outcome);
-        }
+        let resealed =
+            recipients.and_then(|change| change_recipients(context, change, locked, &mut outcome));
         remaining.replace.retain(|addr| is_left_to_replace(addr, &outcome, locked));
         context.ui.invocation.resume_with(remaining);
         let resume_command = context.ui.invocation.text(Quorate::Apply.scope(Scope::SameRun));
         self.reporter.report_outcome(context, self.command, &outcome)?;
         if !args.json {
-            if has_resealed {
+            if resealed.is_some() {
                 context
                     .ui
                     .last_page()
                     .line_after_gap("Re-encrypted the state for its new recipients.")?;
             }
-            new_keys::print_next_steps(context, self.session, locked, &keys)?;
+            if let Some(path) = last_state {
+                context.ui.last_page().gap()?;
+                context.ui.last_page().prose(&format!(
+                    "The keys to the cluster's snapshots stay in {}.",
+                    path.display()
+                ))?;
+            }
+            new_keys::print_next_steps(context, locked, &keys)?;
             if outcome.is_complete() && !changed.is_empty() {
                 condition.extend(condition::rotations(locked.state()));
             }
@@ -332,8 +344,59 @@ impl Work<'_> {
             condition::write(&mut context.ui.last_page(), &condition)?;
             write_next_command(&mut context.ui.last_page(), &outcome, &resume_command)?;
         }
+        let skipped = skipped_hosts(&outcome.unreached);
         let exit = finish(context, outcome);
-        audit::finish(context, locked, Ok(exit))
+        let is_complete = exit == Exit::Success;
+        let exit = audit::record_exit(context, locked, Ok(exit));
+        // The hosts of a destroyed cluster learn of that, so that its state is not recovered.
+        let hosts = if is_destroy { former_hosts } else { state_copies::hosts_of(locked.state()) };
+        let copying =
+            Copying { world: &self.session.hosts, locked, hosts: &hosts, skipped: &skipped };
+        runtime.clean_up(async {
+            let keep = async {
+                if let Some(Resealed { copies: Some(resealing) }) = &resealed {
+                    resealing.reseal_all(context, &copying).await;
+                }
+                copying.after_changes(context, is_complete).await;
+            };
+            // After one interrupt, the state may have new keys, so it is still copied.
+            tokio::select! {
+                biased;
+                () = self.interrupts.aborted() => {}
+                () = keep => {}
+            }
+            self.close().await;
+        });
+        // Tasks that are still running after an abort stop when the process exits.
+        runtime.shutdown_background();
+        Ok(exit)
+    }
+
+    /// Makes sure that the state has a copy before a plan changes it. Before a `destroy`, also keeps
+    /// it under a dated name, which is returned.
+    async fn keep_state_before(
+        &self,
+        context: &mut Context,
+        plan: &Plan,
+        locked: &LockedState,
+    ) -> Result<Option<PathBuf>, Stop> {
+        if plan.is_no_op() {
+            return Ok(None);
+        }
+        let hosts = state_copies::hosts_of(locked.state());
+        let skipped = skipped_hosts(&plan.unreached);
+        let copying =
+            Copying { world: &self.session.hosts, locked, hosts: &hosts, skipped: &skipped };
+        if plan.options.goal != Goal::Destroy {
+            // The run ends with another attempt, which reports any failure that lasts.
+            let earlier = context.diagnostics.len();
+            copying.put(context).await;
+            context.diagnostics.split_off(earlier);
+            return Ok(None);
+        }
+        let path = last_state::keep(locked)?;
+        copying.put(context).await;
+        Ok(path)
     }
 
     /// Checks the cluster again, because the apply may have resolved earlier findings, and new ones
@@ -414,12 +477,20 @@ impl Work<'_> {
 
     /// Closes all connections.
     pub(super) async fn close(&self) {
-        let is_aborted = *self.interrupts.stop.borrow() == StopSignal::Abort;
-        match is_aborted {
+        match self.is_aborted() {
             true => self.session.hosts.abandon(),
             false => self.session.hosts.close().await,
         }
     }
+
+    fn is_aborted(&self) -> bool {
+        *self.interrupts.stop.borrow() == StopSignal::Abort
+    }
+}
+
+/// Returns the hosts that a plan has left out.
+pub(super) fn skipped_hosts(unreached: &[UnreachableHost]) -> Vec<Host> {
+    unreached.iter().map(|unreached| unreached.host.clone()).collect()
 }
 
 /// Returns true if the next run still needs `-replace` for an object. None is replaced twice.
@@ -448,26 +519,29 @@ fn remaining_problems(diagnostics: &Diagnostics) -> Option<Help> {
     Some(help!("Not solved by this apply (see above): {}.", titles.join("; ")))
 }
 
-/// Makes the plan's change of recipients, and returns true if it is made. A failed step does not
-/// prevent it, because a broken host must not keep a person in the state.
+/// A change of recipients that the state has received.
+struct Resealed {
+    /// What its copies need for the same change.
+    copies: Option<Resealing>,
+}
+
+/// Makes the plan's change of recipients. A failed step does not prevent it, because a broken host
+/// must not keep a person in the state.
 fn change_recipients(
     context: &mut Context,
     change: PendingChange,
     locked: &mut LockedState,
     outcome: &mut Outcome,
-) -> bool {
+) -> Option<Resealed> {
     // The next plan has the change again.
     if outcome.interrupted || outcome.store_error.is_some() {
-        return false;
+        return None;
     }
-    match change.perform(locked) {
-        Ok(warnings) => {
-            warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
-            true
-        }
+    match change.perform(context, locked) {
+        Ok(copies) => Some(Resealed { copies }),
         Err(error) => {
             outcome.output_errors.push(error);
-            false
+            None
         }
     }
 }

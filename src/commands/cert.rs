@@ -112,7 +112,11 @@ fn forget(context: &mut Context, args: &ForgetArgs) -> Result<Exit, Stop> {
         context.ui.line(format_args!("{address} is already forgotten."))?;
         return Ok(Exit::Success);
     }
-    record(&mut locked, &[Entry::CaForgotten { fingerprint: removed.fingerprint.clone() }])?;
+    record(
+        context,
+        &mut locked,
+        &[Entry::CaForgotten { fingerprint: removed.fingerprint.clone() }],
+    )?;
     context.ui.line(format_args!("Forgot {address}. No revert can trust it again."))?;
     Ok(Exit::Success)
 }

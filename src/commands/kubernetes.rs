@@ -10,7 +10,7 @@ use quorate_operations::health::diagnosis::age;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
 use super::snapshot::is_visible_to_git;
-use super::status::WHERE_THE_STATE_IS;
+use super::status::where_the_state_is;
 use crate::backend::audit;
 use crate::files::atomic_file;
 use crate::keys::identity::now;
@@ -109,9 +109,11 @@ fn control_plane(context: &mut Context, target: Option<&Target>) -> Result<Value
     }
     let help = match &matching[..] {
         [only] => return Ok(only.clone()),
-        [] if state.objects.is_empty() => WHERE_THE_STATE_IS,
-        [] => "Apply the module `builtin:control-plane`, or `capture_kubernetes_keys = true`.",
-        _ => "Select one with -target=module.NAME.",
+        [] if state.objects.is_empty() => where_the_state_is(),
+        [] => {
+            "Apply the module `builtin:control-plane`, or `capture_kubernetes_keys = true`.".into()
+        }
+        _ => "Select one with -target=module.NAME.".into(),
     };
     let detail = format!("The state has the keys of {} matching control planes.", matching.len());
     Err(Diagnostic::error("Cannot select a control plane", detail).help(help).into())

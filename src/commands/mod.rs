@@ -201,6 +201,7 @@ impl Command {
     pub fn variables(&self) -> VariableArgs {
         match self {
             Command::Validate(args) => args.variables.clone(),
+            Command::State(state::StateCommand::Recover(args)) => args.variables.clone(),
             Command::Graph(args) => args.variables.clone(),
             #[cfg(feature = "console")]
             Command::Console(args) => args.variables.clone(),
@@ -237,6 +238,7 @@ impl Command {
     fn may_prompt(&self) -> bool {
         match self {
             Command::Init(args) => args.input,
+            Command::State(state::StateCommand::Recover(args)) => args.input,
             _ => self.work().is_none_or(|work| work.input),
         }
     }

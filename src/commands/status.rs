@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::advice::{Argument, Quorate, help};
+use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::diag::{Diagnostic, ErrorKind, Severity};
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -182,8 +182,12 @@ pub fn recorded_clusters(state: &State) -> Vec<Value> {
 }
 
 /// The advice for a command that finds an empty state.
-pub const WHERE_THE_STATE_IS: &str = "Run the command where the cluster was applied. A clone has \
-                                      the state only with a remote backend; see docs/ci-cd.md.";
+pub fn where_the_state_is() -> Help {
+    help!(
+        "Run the command where the cluster was applied. If that state is lost, run `{}`.",
+        Quorate::StateRecover
+    )
+}
 
 /// Returns the hosts of all members in the state.
 pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
@@ -192,8 +196,9 @@ pub fn member_hosts(state: &State) -> Result<Vec<MemberHost>, Stop> {
         let diagnostic =
             Diagnostic::error("No members found", "The state contains no etcd members.");
         let help = help!(
-            "{WHERE_THE_STATE_IS} If the cluster has no state anywhere, start from a host that \
-             runs a member:\n  {}\n  {}",
+            "{} If Quorate has never managed the cluster, start from a host that runs a \
+             member:\n  {}\n  {}",
+            where_the_state_is(),
             Quorate::Status.with(Argument::Host("root@10.0.0.6".into())),
             Quorate::Adopt.with("root@10.0.0.6")
         );

@@ -2,6 +2,7 @@
 
 mod former_recipients;
 pub mod identity;
+pub mod local_key;
 pub mod recipients;
 pub mod signing;
 pub mod state_access;

@@ -13,9 +13,10 @@ use super::former_recipients;
 use super::identity::Keyring;
 use super::signing::{self, KeyFile, SealedKey};
 use crate::backend::store_errors::state_failed;
-use crate::process::context::Stop;
+use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
 use crate::run::session::registry;
+use crate::state_copies::reseal::Resealing;
 use crate::wording::text::count;
 
 /// A change of recipients for which this user has all keys.
@@ -54,8 +55,13 @@ impl PendingChange {
         Ok(Some(PendingChange { ring, key }))
     }
 
-    /// Re-encrypts the state and switches its key in one write. Returns the warnings.
-    pub fn perform(self, locked: &mut LockedState) -> Result<Vec<Diagnostic>, Diagnostic> {
+    /// Re-encrypts the state and switches its key in one write. Returns what the copies of the
+    /// state need for the same change, unless they cannot be signed.
+    pub fn perform(
+        self,
+        context: &mut Context,
+        locked: &mut LockedState,
+    ) -> Result<Option<Resealing>, Diagnostic> {
         let Resealed { mut state, unreadable, .. } = resealed(&self.ring, locked.state())?;
         let mut warnings: Vec<Diagnostic> = unreadable_warning(unreadable).into_iter().collect();
         let mut signing = Signing::Off;
@@ -67,7 +73,9 @@ impl PendingChange {
             warnings.push(signing::old_key_is_accepted(true));
         }
         locked.save_resealed(state, signing).map_err(|error| state_failed(&error))?;
-        Ok(warnings)
+        warnings.into_iter().for_each(|warning| context.diagnostics.push(warning));
+        let old = signing::verifier_of_copies();
+        Ok(Resealing::after_reseal(context, locked, self.ring, old))
     }
 }
 

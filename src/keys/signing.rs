@@ -1,4 +1,5 @@
-//! Manages the key that signs a remote state. Its file is committed with the configuration.
+//! Manages the key that signs a remote state, and the copies of any state. Its file is committed
+//! with the configuration.
 //!
 //! The private half is sealed for the recipients, so there is no second secret, and `plan` needs no
 //! identity.
@@ -8,7 +9,7 @@
 //! state has, and only the apply that removes the recipient switches.
 //!
 //! A local state is not signed. Its writer can usually edit the configuration and the key file, and
-//! could modify the journal.
+//! could modify the journal. [`super::local_key`] manages the key for its copies.
 
 use std::sync::Arc;
 use std::{fs, io};
@@ -69,6 +70,9 @@ pub struct KeyFile {
     /// The recipients that `init` encrypted the key for. Until the first apply, no state has them.
     #[serde(default, skip_serializing_if = "Recipients::is_empty")]
     pub first_recipients: Recipients,
+    /// True if the key was created for a local state, whose recipients no reviewer has seen.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    for_local_state: bool,
     /// The public key that [`KeyFile::starting_at`] has dropped. The file on disk still trusts it.
     #[serde(skip)]
     superseded: Option<String>,
@@ -129,14 +133,38 @@ impl SealedKey {
 
 impl From<SealedKey> for KeyFile {
     fn from(current: SealedKey) -> KeyFile {
-        KeyFile { current, next: None, first_recipients: Recipients::new(), superseded: None }
+        KeyFile {
+            current,
+            next: None,
+            first_recipients: Recipients::new(),
+            for_local_state: false,
+            superseded: None,
+        }
     }
 }
 
 impl KeyFile {
+    /// Returns the file for a new key of a local state.
+    pub fn for_local_state(key: SealedKey) -> KeyFile {
+        KeyFile { for_local_state: true, ..KeyFile::from(key) }
+    }
+
+    /// Reads the file of the working directory, if there is one.
+    pub fn read() -> Result<Option<KeyFile>, Diagnostic> {
+        KeyFile::read_from(FILE)
+    }
+
+    /// Returns the public keys in the file.
+    pub fn verifier(&self) -> Signing {
+        match &self.next {
+            Some(next) => Signing::either(self.current.verifier(), next.key.verifier()),
+            None => self.current.verifier(),
+        }
+    }
+
     /// Reads the file of the remote state at `place`.
     pub fn required(place: &str) -> Result<KeyFile, Diagnostic> {
-        if let Some(file) = KeyFile::read_from(FILE)? {
+        if let Some(file) = KeyFile::read()? {
             return Ok(file);
         }
         let detail = format!("The state {place} must be signed, but this directory has no {FILE}.");
@@ -247,7 +275,13 @@ impl KeyFile {
         self.write(FILE)?;
         // There may be no pending key, and one that is left behind is harmless.
         let _ = fs::remove_file(PENDING);
-        Ok(context.ui.line(format_args!("Wrote a new signing key to {FILE}. Commit it.\n"))?)
+        let line = format!("Wrote a new signing key to {FILE}. Commit it.");
+        // A line of text would break the JSON.
+        if context.ui.stream.is_some() {
+            context.diagnostics.push(Diagnostic::warning("New signing key", line));
+            return Ok(());
+        }
+        Ok(context.ui.line(format_args!("{line}\n"))?)
     }
 
     /// Replaces the file at `path`.
@@ -284,13 +318,16 @@ fn pinned(backend: &dyn Backend) -> Result<Option<KeyFile>, Diagnostic> {
 
 /// Returns the key for reading a state.
 pub fn verifier(backend: &dyn Backend) -> Result<Signing, Diagnostic> {
-    let Some(KeyFile { current, next, .. }) = pinned(backend)? else { return Ok(Signing::Off) };
-    let Some(next) = next else { return Ok(current.verifier()) };
-    Ok(Signing::either(current.verifier(), next.key.verifier()))
+    Ok(pinned(backend)?.map_or(Signing::Off, |file| file.verifier()))
 }
 
-/// Creates the key of a remote state, unless this directory has one. An existing state gets a key
-/// only if it is overwritten by force.
+/// Returns the key for reading the copies of a state. Without a key file, no copy is verified.
+pub fn verifier_of_copies() -> Result<Signing, Diagnostic> {
+    Ok(KeyFile::read()?.map_or(Signing::Off, |file| file.verifier()))
+}
+
+/// Creates the key of a remote state, unless this directory has one for it. An existing state gets
+/// a key only if it is overwritten by force.
 ///
 /// # Errors
 /// Fails if the backend cannot be read, because it is then unknown whether the state needs a key.
@@ -300,10 +337,15 @@ pub fn create(
     backend: &dyn Backend,
     overwrite: Overwrite,
 ) -> Result<(), Stop> {
-    if !backend.is_remote() || KeyFile::read_from(FILE)?.is_some() {
+    if !backend.is_remote() {
         return Ok(());
     }
-    if overwrite != Overwrite::Forced && backend.read()?.is_some() {
+    let is_needed = match KeyFile::read()? {
+        // It may not be encrypted for the recipients that were added along with the backend.
+        Some(file) => file.for_local_state && backend.read()?.is_none(),
+        None => overwrite == Overwrite::Forced || backend.read()?.is_none(),
+    };
+    if !is_needed {
         return Ok(());
     }
     let settings = backend::settings_of_dir(context);

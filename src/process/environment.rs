@@ -80,6 +80,11 @@ impl Environment {
         self.directory("XDG_CACHE_HOME", ".cache")
     }
 
+    /// Returns the directory in which this computer keeps backups.
+    pub fn backup_dir(&self) -> Option<PathBuf> {
+        Some(self.directory("XDG_DATA_HOME", ".local/share")?.join("quorate/backups"))
+    }
+
     fn directory(&self, variable: &str, below_home: &str) -> Option<PathBuf> {
         let absolute = |name| self.get(name).map(PathBuf::from).filter(|path| path.is_absolute());
         absolute(variable).or_else(|| Some(absolute("HOME")?.join(below_home)))

@@ -93,6 +93,13 @@ impl Interrupts {
         }
     }
 
+    /// Waits until the user interrupts a second time.
+    pub async fn aborted(&self) {
+        if self.stop.clone().wait_for(|stop| *stop == Stop::Abort).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    }
+
     /// Marks the start of changes. From now on, the first signal stops gracefully.
     pub fn begin_changes(&self) {
         *self.acting.lock().unwrap_or_else(PoisonError::into_inner) = true;

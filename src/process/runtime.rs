@@ -47,7 +47,7 @@ impl Runtime {
         })
     }
 
-    /// Runs work that only closes connections, and so may follow any failure.
+    /// Runs work that judges no host, such as closing connections, and so may follow any failure.
     pub fn clean_up(&self, work: impl Future<Output = ()>) {
         self.tokio.block_on(work);
     }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, Drain};
+use quorate_engine::scope::Goal;
 use quorate_engine::world::{Host, Op, Step};
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::recovery::has_encryption_keys;
@@ -123,6 +124,10 @@ fn on_hosts(plan: &Plan, describe: fn(&PlannedObject, &Step) -> Option<String>) 
 /// Describes the key that is lost with an object, if the state holds its only copy.
 fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<Help> {
     if !matches!(object.change.action(), Action::Delete | Action::Replace) {
+        return None;
+    }
+    // `destroy` first keeps the state under a dated name.
+    if plan.options.goal == Goal::Destroy {
         return None;
     }
     let addr = &object.addr;

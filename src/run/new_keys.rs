@@ -1,19 +1,17 @@
-//! Reminds the user to back up the state after it has received keys of which it may hold the only
-//! copy: that of a new CA, or those of a Kubernetes control plane.
+//! Prints the next steps after a run that has created a CA or a Kubernetes control plane.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
-use quorate_engine::state::{LockedState, State};
+use quorate_engine::state::{LockedState, State, sealed_attributes};
 use quorate_providers::kubeadm;
 use quorate_providers::pki::RenewalWindow;
-use serde_json::Value as Json;
 use time::Duration;
 
-use super::session::Session;
+use super::session::registry;
 use crate::process::context::{Context, Stop};
 
 /// The resource type of a CA.
@@ -21,72 +19,41 @@ const CA: &str = "pki_ca";
 
 const THREE_MONTHS: Duration = Duration::days(92);
 
-/// The keys in a state.
-#[derive(Default)]
+/// The objects that have keys in a state.
 pub struct Keys {
     cas: BTreeSet<InstanceAddr>,
-    /// The digests of each control plane's key files and encryption keys. Sealing the same keys
-    /// again keeps them.
-    control_planes: BTreeMap<InstanceAddr, [Json; 2]>,
+    control_planes: BTreeSet<InstanceAddr>,
 }
 
 impl Keys {
     /// Returns the keys that a state has.
     pub fn of(state: &State) -> Keys {
-        let mut keys = Keys::default();
-        for (addr, stored) in &state.objects {
-            let attributes = stored.record.attributes();
-            if &*addr.block.kind == CA && !attributes["sealed_key"].is_null() {
-                keys.cas.insert(addr.clone());
-            }
-            if &*addr.block.kind == kubeadm::CLUSTER && !attributes["sealed_keys"].is_null() {
-                let files = attributes["summary"]["files"].clone();
-                let managed = attributes["managed_keys"].as_str().unwrap_or_default();
-                let encryption = managed.parse::<Json>().unwrap_or_default()["sealed"].take();
-                keys.control_planes.insert(addr.clone(), [files, encryption]);
-            }
-        }
-        keys
-    }
-
-    /// Returns the backup reminder if there are keys that the state did not have `before`.
-    fn reminder(&self, before: &Keys) -> Option<String> {
-        let has_new_ca = !self.cas.is_subset(&before.cas);
-        let mut control_planes = self.control_planes.iter();
-        let has_new_kubernetes_keys =
-            control_planes.any(|(addr, files)| before.control_planes.get(addr) != Some(files));
-        let (new, needed) = match (has_new_ca, has_new_kubernetes_keys) {
-            (false, false) => return None,
-            (true, false) => ("a CA key", "the CA key"),
-            (false, true) => ("new Kubernetes keys", "the control plane"),
-            (true, true) => ("a CA key and the Kubernetes keys", "these keys"),
+        let registry = registry();
+        let of_kind = |kind: &str| {
+            let owners = sealed_attributes(state, &registry).map(|(addr, _)| addr);
+            owners.filter(|addr| &*addr.block.kind == kind).cloned().collect()
         };
-        Some(format!(
-            "The state now contains {new}. Back up the state and your age identity separately. You \
-             need both to recover {needed}:"
-        ))
+        Keys { cas: of_kind(CA), control_planes: of_kind(kubeadm::CLUSTER) }
     }
 }
 
-/// Prints a backup reminder and the next steps if the state has keys that it did not have `before`.
+/// Prints the next steps if the state has a CA or a control plane that it did not have `before`.
 pub fn print_next_steps(
     context: &mut Context,
-    session: &Session,
     locked: &LockedState,
     before: &Keys,
 ) -> Result<(), Stop> {
     let keys = Keys::of(locked.state());
-    let Some(reminder) = keys.reminder(before) else { return Ok(()) };
+    let has_new_ca = !keys.cas.is_subset(&before.cas);
+    let has_new_control_plane = !keys.control_planes.is_subset(&before.control_planes);
     let mut page = context.ui.last_page();
-    page.gap()?;
-    page.prose(&reminder)?;
-    page.line(format!("  {}", locked.location()))?;
-    page.line(format!("  {}", session.identity.location.describe()))?;
-    if !keys.cas.is_subset(&before.cas) {
+    if has_new_ca || has_new_control_plane {
+        page.gap()?;
+    }
+    if has_new_ca {
         page.advise(renewal_advice(&locked.state().certificates))?;
     }
-    let mut control_planes = keys.control_planes.keys();
-    if control_planes.any(|addr| !before.control_planes.contains_key(addr)) {
+    if has_new_control_plane {
         page.line(page.advice(help!(
             "To use kubectl, run: {}",
             Quorate::KubernetesKubeconfig.with("~/.kube/config")
@@ -134,22 +101,5 @@ mod tests {
             let advice = Invocation::default().text(renewal_advice([&certificate]));
             assert!(advice.contains(interval), "{advice}");
         }
-    }
-
-    #[test]
-    fn reminder_follows_only_new_kubernetes_keys() {
-        let with = |digest: &str| Keys {
-            control_planes: [(
-                "kubeadm_cluster.this".parse().unwrap(),
-                [digest.into(), Json::Null],
-            )]
-            .into(),
-            ..Keys::default()
-        };
-        for before in [Keys::default(), with("old")] {
-            assert!(with("new").reminder(&before).unwrap().contains("new Kubernetes keys"));
-        }
-        assert_eq!(with("new").reminder(&with("new")), None);
-        assert_eq!(Keys::default().reminder(&with("old")), None);
     }
 }

@@ -40,7 +40,8 @@ fn kubernetes_modules_import_only_lower_layers() {
 
 #[test]
 fn operations_import_only_earlier_ones() {
-    let layers = "backup contents adopt health restore defrag rolling clients registry";
+    let layers =
+        "backup state_copies contents adopt health restore defrag rolling clients registry";
     assert_layers("operations", &[], layers);
 }
 

@@ -239,7 +239,7 @@ async fn worker_that_joins_again_is_listed_under_access() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn destroy_says_that_snapshots_become_unreadable() {
+async fn destroy_loses_no_key_to_a_snapshot() {
     let encrypted = hcl(r#"encryption_keys = ["key1"]"#);
     let cluster = running(&encrypted).await;
     let plan = cluster.plan(&encrypted, Goal::Destroy, NOW).await;

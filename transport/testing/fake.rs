@@ -338,7 +338,9 @@ impl Fake {
             }
             // Only commands use this query, and no resource type does.
             // Only the uploads of a restore are listed, and only by name.
-            Query::Listing { path } if path == "/var/lib/quorate-restore" => {
+            Query::Listing { path }
+                if ["/var/lib/quorate-restore", "/var/lib/quorate-state"].contains(&&**path) =>
+            {
                 let names =
                     world.files.keys().filter_map(|of| of.strip_prefix(&format!("{path}/")));
                 let file = |name: &str| ListedFile {

@@ -233,6 +233,16 @@ impl LockedState {
         self.key.public_key()
     }
 
+    /// Returns the key with which the state is written.
+    pub fn signing(&self) -> &Signing {
+        &self.key
+    }
+
+    /// Returns true if this run has written the state.
+    pub fn is_changed(&self) -> bool {
+        self.state.history.last().is_some_and(|last| last.id == self.holder.id)
+    }
+
     /// Returns false if the state is signed, and this run lacks the private key.
     pub fn can_sign(&self) -> bool {
         self.key.can_sign()

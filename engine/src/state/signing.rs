@@ -67,8 +67,11 @@ impl Signing {
         }
     }
 
-    /// Adds the signature to a rendered state.
-    pub(super) fn sign(&self, text: Vec<u8>, place: &str) -> Result<Vec<u8>, StoreError> {
+    /// Adds the signature to a rendered state, or to another JSON object.
+    ///
+    /// # Errors
+    /// Fails without the private key.
+    pub fn sign(&self, text: Vec<u8>, place: &str) -> Result<Vec<u8>, StoreError> {
         match (self, text.strip_prefix(b"{")) {
             (Signing::Off, _) => Ok(text),
             (Signing::Either { new, .. }, _) => new.sign(text, place),
@@ -81,7 +84,10 @@ impl Signing {
     }
 
     /// Checks the signature of a stored state, and returns the key that made it.
-    pub(super) fn verify(&self, text: &[u8], place: &str) -> Result<&Signing, StoreError> {
+    ///
+    /// # Errors
+    /// Fails if the text is not signed with one of the keys, for this `place`.
+    pub fn verify(&self, text: &[u8], place: &str) -> Result<&Signing, StoreError> {
         if let Signing::Either { old, new } = self {
             return new.verify(text, place).or_else(|_| old.verify(text, place));
         }

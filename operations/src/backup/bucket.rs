@@ -15,6 +15,9 @@ use quorate_providers::etcd::resource::cluster::{ClusterAttrs, S3};
 use super::snapshot_file::parse_timestamp;
 use super::source::{CatalogEntry, SnapshotSource, Upload};
 
+/// The part of a key after the prefix under which the job uploads the copies of the state.
+const STATE_COPIES: &str = "state";
+
 /// An object whose download has begun.
 pub struct Opened {
     /// What its name says.
@@ -57,7 +60,19 @@ impl Bucket {
     /// # Errors
     /// Fails if the server is unreachable, the bucket is missing, or the key is rejected.
     pub async fn list(&self, key: &AccessKey) -> Result<Vec<CatalogEntry>, Diagnostic> {
-        self.objects(key).await.map_err(|error| self.list_error(&error))
+        let names =
+            self.names(key, &self.0.prefix).await.map_err(|error| self.list_error(&error))?;
+        Ok(names.iter().filter_map(|(name, size)| self.entry(name, *size)).collect())
+    }
+
+    /// Lists the names and sizes of the objects below `state/`, where the job puts the copies of
+    /// the state.
+    pub(crate) async fn list_state_copies(
+        &self,
+        key: &AccessKey,
+    ) -> Result<Vec<(String, u64)>, Diagnostic> {
+        let prefix = format!("{}/{STATE_COPIES}", self.0.prefix);
+        self.names(key, &prefix).await.map_err(|error| self.list_error(&error))
     }
 
     /// Warns if the snapshots are encrypted for none of the operator's public keys.
@@ -77,7 +92,6 @@ impl Bucket {
     }
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
-    #[cfg_attr(not(feature = "remote-state"), allow(dead_code))]
     fn entry(&self, name: &str, size: u64) -> Option<CatalogEntry> {
         let parts = name.split('?').next()?.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
         let [time, cluster_id, revision] = parts.split('-').collect::<Vec<_>>().try_into().ok()?;
@@ -124,7 +138,7 @@ mod client {
     use quorate_providers::backend::region_of;
 
     use super::super::listing_filter::ListingFilter;
-    use super::{AccessKey, Bucket, CatalogEntry, Opened, Read, S3, io};
+    use super::{AccessKey, Bucket, Opened, Read, S3, io};
 
     /// The timeout of one request, in which a link of 100 kB/s transfers a full read buffer.
     const TIMEOUT: Duration = Duration::from_secs(60);
@@ -163,16 +177,31 @@ mod client {
             region_of(&format!("https://s3.{region}.amazonaws.com/{bucket}")).await
         }
 
-        pub(super) async fn objects(&self, key: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
+        /// Lists the names and sizes of the objects directly below a prefix.
+        pub(super) async fn names(
+            &self,
+            key: &AccessKey,
+            prefix: &str,
+        ) -> io::Result<Vec<(String, u64)>> {
             let store = self.builder(key).with_http_connector(ListingFilter).build()?;
-            let listed = store.list_with_delimiter(Some(&Path::from(&*self.0.prefix))).await;
+            let listed = store.list_with_delimiter(Some(&Path::from(prefix))).await;
             let objects = listed.map_err(io::Error::other)?.objects.into_iter();
             Ok(objects
-                .filter_map(|object| {
-                    let name = object.location.filename()?;
-                    self.entry(name, object.size)
-                })
+                .filter_map(|object| Some((object.location.filename()?.to_owned(), object.size)))
                 .collect())
+        }
+
+        /// Reads at most `limit` bytes of a copy of the state.
+        pub(crate) async fn read_state_copy(
+            &self,
+            key: &AccessKey,
+            name: &str,
+            limit: u64,
+        ) -> io::Result<Vec<u8>> {
+            let path = Path::from(format!("{}/{}/{name}", self.0.prefix, super::STATE_COPIES));
+            let options = GetOptions::new().with_range(Some(0..limit));
+            let object = self.builder(key).build()?.get_opts(&path, options).await?;
+            Ok(object.bytes().await?.to_vec())
         }
 
         /// Returns an object and its blocking reader. Each read is one request, which is retried if
@@ -224,13 +253,22 @@ mod client {
 
 #[cfg(not(feature = "remote-state"))]
 impl Bucket {
-    async fn objects(&self, _: &AccessKey) -> io::Result<Vec<CatalogEntry>> {
+    async fn names(&self, _: &AccessKey, _: &str) -> io::Result<Vec<(String, u64)>> {
         Err(io::Error::other("this binary has no S3 client; rebuild it with the default features"))
     }
 
     /// Returns `None`, because this binary has no S3 client.
     pub async fn region_on_aws(&self) -> Result<Option<String>, String> {
         Ok(None)
+    }
+
+    pub(crate) async fn read_state_copy(
+        &self,
+        _: &AccessKey,
+        _: &str,
+        _: u64,
+    ) -> io::Result<Vec<u8>> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     /// Always fails, because this binary has no S3 client.

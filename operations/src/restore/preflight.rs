@@ -116,8 +116,9 @@ pub(super) fn check_hosts_are_empty(found: &SurveyedMembers) -> Result<(), Diagn
          newer than any snapshot. Nothing was changed."
     );
     let help = help!(
-        "Recover the state, or run `{}` in an empty directory. To restore a snapshot without a \
-         state, use new or reinstalled hosts.",
+        "If the state is lost, run `{}`. If there never was one, run `{}` in an empty directory. \
+         To restore a snapshot without a state, use new or reinstalled hosts.",
+        Quorate::StateRecover,
         Quorate::Adopt.with(address.to_string())
     );
     Err(Diagnostic::error("Existing etcd data is not in the state", detail).help(help))

@@ -123,9 +123,9 @@ impl KubeadmFiles {
 
     fn advice(&self, host: &str) -> Help {
         help!(
-            "If you have lost the state that manages it, push a backup with `{}`. To manage that \
+            "If you have lost the state that manages it, get it back with `{}`. To manage that \
              cluster as it is, run `{}` in an empty directory.\nIf nobody needs it on {host}, {}",
-            Quorate::StatePush.with("FILE"),
+            Quorate::StateRecover,
             Quorate::Adopt.with("HOST"),
             self.removal()
         )

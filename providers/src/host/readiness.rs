@@ -66,9 +66,11 @@ pub(crate) fn port_conflict(
     let who = unit.as_ref().map_or_else(|| process.clone(), |unit| format!("{process}, {unit}"));
     let remediation = match process.as_str() {
         "etcd" => help!(
-            "an etcd member that is not in this state is running there. To adopt its cluster, run \
-             `{}` in an empty directory. Stop it only if it has been removed from its cluster, or \
-             if a package started it automatically and nothing uses it",
+            "an etcd member that is not in this state is running there. If its state is lost, run \
+             `{}`. To adopt its cluster, run `{}` in an empty directory. Stop it only if it has \
+             been removed from its cluster, or if a package started it automatically and nothing \
+             uses it",
+            Quorate::StateRecover,
             Quorate::Adopt.with("HOST")
         )
         .plain(),

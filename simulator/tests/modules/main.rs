@@ -59,6 +59,7 @@ mod sent_certificates;
 mod shared_files;
 mod simulation;
 mod slow_members;
+mod state_copies;
 mod status;
 mod sweep;
 mod upgrade_checks;

@@ -18,8 +18,9 @@ use crate::args::switch;
 use crate::backend::proof::prove_writes;
 use crate::backend::store_errors::state_failed;
 use crate::backend::{SavedBackend, audit, configured_settings, connect, lock, setting_text};
-use crate::keys::signing;
+use crate::keys::{local_key, signing};
 use crate::process::context::{Context, Stop};
+use crate::state_copies;
 use crate::ui::MIGRATE;
 
 /// Arguments of `init`.
@@ -91,7 +92,10 @@ pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> 
     }
     // A CI job would not commit the key, and the next job could not verify the state.
     if args.input {
-        signing::create(context, &*backend, Overwrite::IfNewer)?;
+        match backend.is_remote() {
+            true => signing::create(context, &*backend, Overwrite::IfNewer)?,
+            false => local_key::create(context, &config.settings)?,
+        }
     }
     let untouched = old.is(&settings) && old.given == given;
     if untouched && settings == Settings::new(Kind::Local) {
@@ -187,6 +191,7 @@ fn move_state(
     signing::create(context, &*to, Overwrite::IfNewer)?;
     let mut target = lock(context, to, "init", Duration::ZERO)?;
     audit::push(&mut target, source.state().clone(), overwrite)?;
+    state_copies::keep(context, &target);
     let from = source.location();
     let to = target.location();
     Ok(context.ui.line(format_args!("Copied the state from {from} to {to}.\n"))?)

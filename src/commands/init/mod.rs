@@ -190,8 +190,8 @@ fn print_identity(context: &mut Context, path: &Path, recipient: &str) -> io::Re
     page.line(format!("Its public key (recipient) is:\n  {recipient}"))?;
     page.gap()?;
     page.prose(
-        "Back up this file and the state separately. You need both to recover a CA key that \
-         Quorate creates.",
+        "Keep its line AGE-SECRET-KEY-1... in a safe place, such as a password manager. It decrypts \
+         the backups, and Quorate keeps no copy of it.",
     )?;
     page.gap()
 }

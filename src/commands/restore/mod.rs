@@ -28,8 +28,9 @@ use quorate_operations::restore::{
 use quorate_providers::etcd::KnownMember;
 use quorate_transport::local::local_file;
 
-use super::apply::{Work, finish};
+use super::apply::{Work, finish, skipped_hosts};
 use super::snapshot::catalog::{self, Catalog, Fetched};
+use super::state::recover;
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::{WORKING_DIR, audit};
 use crate::files::downloads;
@@ -39,6 +40,7 @@ use crate::process::interrupt::runtime;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
 use crate::run::{condition, new_keys};
+use crate::state_copies;
 use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::{Command, write_next_command};
@@ -127,6 +129,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     let etcdutl = args.etcdutl.as_deref().map(read_etcdutl).transpose()?;
     let reporter = &Reporter::begin(context, false)?;
     let session = &Session::open(context, &args.variables)?;
+    recover::before_restore(context, session, args.locking.lock_timeout, args.input)?;
     let state = &mut session.lock_for(context, Command::Restore.name(), &args.work())?;
     let settings = &session.inputs.config.settings;
     context
@@ -181,6 +184,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         Ok(Some(joined)) => &joined.unreached[..],
         _ => &[],
     };
+    let skipped = skipped_hosts(unreached);
     let query = condition::query(&session.hosts, final_state, hosts, unreached, is_ok, &interrupts);
     let condition = runtime.block_on(async { Ok(query.await.lines) }).unwrap_or_default();
     runtime.clean_up(work.close());
@@ -199,7 +203,7 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     if let Some(outcome) = joined {
         reporter.report_outcome(context, work.command, outcome)?;
     }
-    new_keys::print_next_steps(context, session, state, &keys)?;
+    new_keys::print_next_steps(context, state, &keys)?;
     // Until the restored cluster serves, the errors name the next command.
     if is_restored {
         let page = &mut context.ui.last_page();
@@ -221,7 +225,11 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
     if is_restored && (exit.is_err() || context.diagnostics.has_errors()) {
         context.diagnostics.push(messages::only_apply_remains(&next));
     }
-    audit::finish(context, state, exit)
+    let exit = audit::record_exit(context, state, exit);
+    if exit != Exit::Interrupted {
+        state_copies::keep_restored(context, state, &skipped, is_restored && is_ok);
+    }
+    Ok(exit)
 }
 
 /// Resolves the given snapshot among those of the cluster, and downloads it unless it can

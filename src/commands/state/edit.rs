@@ -13,6 +13,7 @@ use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::review::SealedKeys;
 use crate::run::session::{lock_state, registry};
+use crate::state_copies;
 
 /// Arguments of `state mv`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -59,7 +60,7 @@ pub fn mv(context: &mut Context, args: &MoveArgs) -> Result<Exit, Stop> {
         return Ok(Exit::Success);
     }
     let entries = moves.into_iter().map(|(from, to)| Entry::Moved { from, to });
-    record(&mut locked, &entries.collect::<Vec<_>>())?;
+    record(context, &mut locked, &entries.collect::<Vec<_>>())?;
     context.ui.line(format_args!("Successfully moved {count} object(s)."))?;
     Ok(Exit::Success)
 }
@@ -127,7 +128,7 @@ pub fn rm(context: &mut Context, args: &RemoveArgs) -> Result<Exit, Stop> {
     if !args.dry_run {
         let mut entries = abandoned_restores(locked.state(), &found);
         entries.extend(found.iter().map(|addr| Entry::Gone { addr: addr.clone() }));
-        record(&mut locked, &entries)?;
+        record(context, &mut locked, &entries)?;
     }
     // Deposed objects are removed with their instance, so list each instance once.
     found = found.iter().map(InstanceAddr::instance).collect();
@@ -212,8 +213,14 @@ pub fn not_found(state: &State, address: &str) -> Diagnostic {
 }
 
 /// Writes the entries to the state. The previous state is kept as a backup.
-pub fn record(locked: &mut LockedState, entries: &[Entry]) -> Result<(), StoreError> {
+pub fn record(
+    context: &mut Context,
+    locked: &mut LockedState,
+    entries: &[Entry],
+) -> Result<(), StoreError> {
     locked.set_exit_status(0)?;
     locked.record(entries)?;
-    locked.fold()
+    locked.fold()?;
+    state_copies::keep(context, locked);
+    Ok(())
 }

@@ -26,6 +26,7 @@ use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::session::{Access, peek, registry};
+use crate::state_copies;
 use crate::view::json::object_json;
 use crate::view::json::state::StateObject;
 use crate::view::state::write_object;
@@ -48,11 +49,11 @@ pub enum StateCommand {
     /// Remove resources from the state, without changing the hosts.
     #[command(after_help = "Example:\n  quorate state rm 'etcd_static_pod.member[\"infra0\"]'")]
     Rm(RemoveArgs),
-    /// Get a lost state back from the hosts.
+    /// Get a lost state back from its copies on the etcd hosts, in the bucket or on this computer.
     #[command(after_help = "Example:\n  quorate state recover")]
     Recover(RecoverArgs),
-    /// Re-encrypt all secrets in the state for the current recipients of the "seal" block, and sign
-    /// a remote state with a new key.
+    /// Re-encrypt all secrets in the state for the current recipients of the "seal" block, and
+    /// replace the signing key.
     #[command(
         after_help = "Example:\n  quorate state reseal -prepare\n  quorate state reseal -from=old-identity.txt"
     )]
@@ -154,6 +155,7 @@ fn push(
         context.diagnostics.push(Diagnostic::warning("Damaged state backed up", detail));
     }
     audit::push(&mut locked, next, overwrite)?;
+    state_copies::keep(context, &locked);
     Ok(Exit::Success)
 }
 

@@ -14,6 +14,7 @@ use crate::keys::signing::{self, FILE, KeyFile, NextKey, SealedKey};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::session::Access;
+use crate::state_copies::{self, reseal::Resealing};
 use crate::ui::RESEAL;
 use crate::wording::text::count;
 
@@ -41,7 +42,7 @@ pub struct ResealArgs {
     pub lock: LockArgs,
 }
 
-/// Re-encrypts all secrets in the state. On error, none is changed. A remote state also gets a new
+/// Re-encrypts all secrets in the state. On error, none is changed. The state also gets a new
 /// signing key, because a removed recipient can still decrypt the previous one.
 ///
 /// The new key is saved in a second file, which only this command reads, before the state is
@@ -76,6 +77,7 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         context.ui.line("Cancelled. Nothing was changed.")?;
         return Ok(Exit::User);
     }
+    let old_key = signing::verifier_of_copies();
     audit::begin(&mut locked, Some(&config.settings));
     locked.set_exit_status(0)?;
     if let Some((sealed, key)) = new_key {
@@ -89,9 +91,13 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     }
     let exit = print_result(context, "Re-encrypted", &resealed, &ring)?;
     context.ui.line("")?;
+    match Resealing::after_reseal(context, &locked, ring, old_key) {
+        Some(resealing) => resealing.keep(context, &locked),
+        None => state_copies::keep(context, &locked),
+    }
     context.ui.page().prose(&format!(
-        "The backup {} and all other copies of {} can still be decrypted with the old keys. Delete \
-         them if necessary, and rotate any secret that may have been exposed.",
+        "The backup {}, and any copy of {} in a bucket or of your own, can still be decrypted with \
+         the old keys. Delete them if necessary, and rotate any secret that may have been exposed.",
         locked.backup().display(),
         locked.location(),
     ))?;

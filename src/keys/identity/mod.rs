@@ -216,6 +216,11 @@ impl LocalIdentity {
         self.identity().map_or_else(|_| self.recipients.clone(), Unsealer::recipients)
     }
 
+    /// Returns the public keys of the identity. There are none if it is missing or invalid.
+    pub fn own_public_keys(&self) -> Vec<String> {
+        self.identity().map(Unsealer::recipients).unwrap_or_default()
+    }
+
     fn identity(&self) -> Result<&Unsealer, Box<Diagnostic>> {
         let found = || self.location.unsealer();
         self.identity.get_or_init(found).as_ref().map_err(Clone::clone)

@@ -35,6 +35,7 @@ pub enum Quorate {
     StateMv,
     StatePull,
     StatePush,
+    StateRecover,
     StateReseal,
     StateRm,
     Status,
@@ -117,6 +118,7 @@ impl Quorate {
             Quorate::StateMv => "state mv",
             Quorate::StatePull => "state pull",
             Quorate::StatePush => "state push",
+            Quorate::StateRecover => "state recover",
             Quorate::StateReseal => "state reseal",
             Quorate::StateRm => "state rm",
             Quorate::Status => "status",
@@ -173,7 +175,7 @@ impl AdvisedCommand {
             return false;
         }
         match self.subcommand {
-            Quorate::Init => false,
+            Quorate::Init | Quorate::StateRecover => false,
             Quorate::SnapshotShow => self.arguments.is_empty(),
             _ => !self.arguments.iter().any(|argument| matches!(argument, Argument::Host(_))),
         }

@@ -13,12 +13,9 @@ fn recover_state_help() -> Help {
     help!(
         "These files are not in the current state. They may belong to a different state, or the \
          state may have been lost. A Git clone has no local state, because .gitignore keeps it out \
-         of the repository. To recover it:\n  - run Quorate in the directory of the last apply, \
-         and share the state from there with a `backend` (docs/ci-cd.md); or\n  - push a backup: {}. The previous state is kept next to \
-         the current one (quorate.state.json.backup, or quorate.backup with a remote backend).\nIf \
-         there is no backup, import what exists: for an etcd cluster, run {} in an empty \
-         directory.\nIf you renamed a module, run: {}",
-        Quorate::StatePush.with("FILE"),
+         of the repository.\nTo get the state back from its copies, run: {}\nIf Quorate has never \
+         managed this etcd cluster, run {} in an empty directory.\nIf you renamed a module, run: {}",
+        Quorate::StateRecover,
         Quorate::Adopt.with("HOST"),
         Quorate::StateMv.with_all(["module.OLD", "module.NEW"])
     )
@@ -29,9 +26,9 @@ fn unknown_owner_help() -> Help {
     help!(
         "Quorate does not overwrite files that it does not manage. Inspect them on the hosts.\nIf \
          nothing uses them, move them aside and plan again.\nIf another state manages them, use \
-         that state, or restore it: {}\nIf you renamed a module, run: {}\nOtherwise, import them. \
+         that state, or recover it: {}\nIf you renamed a module, run: {}\nOtherwise, import them. \
          For an etcd cluster, run {} in an empty directory.",
-        Quorate::StatePush.with("FILE"),
+        Quorate::StateRecover,
         Quorate::StateMv.with_all(["module.OLD", "module.NEW"]),
         Quorate::Adopt.with("HOST")
     )

@@ -687,9 +687,10 @@ fn member_list_help(kind: FailureKind) -> (Help, Option<NextStep>) {
         help!(
             "If the member has just started or its host is busy, wait a few seconds and plan \
              again. A slow member still votes, so restart it only if `{}` shows quorum without it. \
-             Otherwise, the member and its certificates may belong to another state: restore that \
-             state, or adopt the cluster with `{}` in an empty directory.",
+             Otherwise, the member and its certificates may belong to another state: get that \
+             state back with `{}`, or adopt the cluster with `{}` in an empty directory.",
             Quorate::Status,
+            Quorate::StateRecover,
             Quorate::Adopt.with("HOST")
         ),
         Some(NextStep::RestoreState),

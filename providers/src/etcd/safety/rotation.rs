@@ -16,14 +16,12 @@ use crate::tls::{Certificate, bundle};
 
 fn rotation_help() -> Help {
     help!(
-        "If the state or its CA was lost, set certificate_pem and private_key_pem of the `pki_ca` \
-         (ca_certificate_pem and ca_private_key_pem in the module) to the CA that the members \
-         trust, or run `{}` with the backup next to the state file. If the CA key is lost, `{}` in \
-         an empty directory adopts the members without it. To rotate the CA, change \
-         certificate_authorities in three steps and apply each: append the new name, move it to \
-         the front, then remove the old name.",
-        Quorate::StatePush,
-        Quorate::Adopt.with("HOST")
+        "If the state was lost, run `{}`. If only its CA was, set certificate_pem and \
+         private_key_pem of the `pki_ca` (ca_certificate_pem and ca_private_key_pem in the module) \
+         to the CA that the members trust. To rotate the CA, change certificate_authorities in \
+         three steps and apply each: append the new name, move it to the front, then remove the \
+         old name.",
+        Quorate::StateRecover
     )
 }
 

@@ -1,46 +1,256 @@
-//! `quorate state recover`
+//! The command `quorate state recover`, which gets a lost state back from its copies.
 
 mod import;
+mod listing;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::provider::Env as _;
+use quorate_engine::scope::configured_values;
+use quorate_engine::state::{Backend, LockedState, Overwrite, Signing};
+use quorate_engine::world::Host;
+use quorate_operations::backup::bucket::Bucket;
+use quorate_operations::state_copies::choice::{Choice, Chosen, choose, rank};
+use quorate_operations::state_copies::search::Search;
+use quorate_operations::state_copies::{Storage, member_hosts};
 
 use crate::args::{LockArgs, VariableArgs, switch};
-use crate::backend::audit;
+use crate::backend::{self, audit};
+use crate::commands::snapshot::access_key::access_key;
+use crate::keys::signing::{self, KeyFile, SealedKey};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{Access, Session};
+use crate::run::session::{Access, Session, with_hosts};
+use crate::ui::Question;
+use crate::{state_copies, trust};
+
+const OPERATION: &str = "state recover";
+
+const USE_COPY: Question = Question {
+    title: "Do you want to use this copy as the state?",
+    explanation: "The state decides which CAs the hosts trust, and what an apply deletes.\n\
+                  Compare the fingerprints with those of the CA certificates on your hosts.",
+    unattended: "Review the copy, and run the command again with -confirm=NAME, or in a terminal.",
+};
 
 /// Arguments of `state recover`.
 #[derive(Clone, Debug, ClapArgs)]
 #[command(mut_arg("input", switch))]
 pub struct RecoverArgs {
-    /// Skip the prompt by giving the name of the etcd cluster, such as module.etcd.
-    #[arg(long, value_name = "NAME")]
+    /// Skip the prompt. Give the ID of the copy to use or, if none can be decrypted, the name of the
+    /// etcd cluster to import, such as module.etcd.
+    #[arg(long, value_name = "ID|NAME")]
     pub confirm: Option<String>,
     /// Values of input variables.
     #[command(flatten)]
     pub variables: VariableArgs,
     /// State locking options.
     #[command(flatten)]
-    pub locking: LockArgs,
+    pub lock: LockArgs,
     /// Prompt for missing values; with "false", a missing value is an error.
     #[arg(long, default_value_t = true)]
     pub input: bool,
 }
 
-/// Gets a lost state back.
+/// Writes the best copy as the state, or else imports the running cluster.
 pub fn run(context: &mut Context, args: &RecoverArgs) -> Result<Exit, Stop> {
     let session = Session::open(context, &args.variables)?;
-    let timeout = Some(args.locking.lock_timeout);
-    let mut locked = session.open_state(context, "state recover", Access::Write, timeout)?;
-    if !locked.state().objects.is_empty() {
-        let detail = format!("{} has a state. Nothing was changed.", locked.location());
-        let help = help!("To compare it with the hosts, run `{}`.", Quorate::Plan);
-        return Err(Diagnostic::error("The state is not lost", detail).help(help).into());
+    let backend = backend::of_config(context, session.inputs.config.settings.backend.as_ref())?;
+    refuse_existing(&*backend)?;
+    let search = search(context, &session)?;
+    listing::print(context, &search)?;
+    // A missing or invalid identity is no reason to give the copies up.
+    let is_recipient = session.identity.is_recipient()?;
+    let id = args.confirm.as_deref();
+    let id = id.filter(|id| search.found.iter().any(|found| found.copy.id() == *id));
+    match choose(&search.found, id, |copy| copy.open(|sealed| session.identity.unseal(sealed))) {
+        Choice::Recover(chosen) => {
+            if let (Some(given), None) = (&args.confirm, id) {
+                return Err(listing::unknown_id(given).into());
+            }
+            listing::print_chosen(context, &chosen)?;
+            if id.is_none() {
+                confirm(context, &chosen, args.input)?;
+            }
+            let locked = write(context, backend, *chosen, args.lock.lock_timeout)?;
+            state_copies::keep(context, &locked);
+            let advice = help!("To compare it with the hosts, run: {}", Quorate::Plan);
+            context.ui.last_page().advise(advice)?;
+            Ok(Exit::Success)
+        }
+        Choice::Emptied(found) => Err(listing::emptied(found).into()),
+        Choice::Newer(error) => Err(error.into()),
+        Choice::Sealed | Choice::Nothing if id.is_some() => Err(listing::unusable().into()),
+        Choice::Sealed | Choice::Nothing => {
+            listing::print_recipients(context, &search, &session.identity)?;
+            if !is_recipient {
+                return Err(signing::created_by_outsider().into());
+            }
+            import_cluster(context, session, backend, args)
+        }
     }
-    audit::begin(&mut locked, Some(&session.inputs.config.settings));
-    let exit = import::run(context, session, &mut locked, args.input, args.confirm.as_deref());
-    audit::finish(context, &mut locked, exit)
+}
+
+/// Recovers the state for `restore`, if there is none.
+///
+/// A restore without a state is a documented way to rebuild etcd. So it goes on if there is no
+/// verified copy to use: whoever can write to the bucket must not be able to block it.
+pub fn before_restore(
+    context: &mut Context,
+    session: &Session,
+    lock_timeout: Duration,
+    may_ask: bool,
+) -> Result<(), Stop> {
+    let backend = backend::of_config(context, session.inputs.config.settings.backend.as_ref())?;
+    if backend.read()?.is_some() {
+        return Ok(());
+    }
+    let search = search(context, session)?;
+    if search.found.is_empty() && search.unread.is_empty() {
+        return Ok(());
+    }
+    context.ui.line("There is no state, so Quorate has looked for copies of it.\n")?;
+    listing::print(context, &search)?;
+    match choose(&search.found, None, |copy| copy.open(|sealed| session.identity.unseal(sealed))) {
+        Choice::Recover(chosen) if chosen.found.is_verified => {
+            listing::print_chosen(context, &chosen)?;
+            confirm(context, &chosen, may_ask)
+                .map_err(|stop| listing::recover_first(stop, &chosen.found.copy.id()))?;
+            drop(write(context, backend, *chosen, lock_timeout)?);
+            Ok(context.ui.line("")?)
+        }
+        Choice::Newer(error) => Err(error.into()),
+        Choice::Nothing => Ok(()),
+        Choice::Recover(_) | Choice::Emptied(_) | Choice::Sealed => {
+            context.diagnostics.push(listing::not_used());
+            Ok(())
+        }
+    }
+}
+
+/// Fails if there is a state, even a damaged one. It may be newer than any copy.
+fn refuse_existing(backend: &dyn Backend) -> Result<(), Stop> {
+    if backend.read()?.is_none() {
+        return Ok(());
+    }
+    let detail = format!(
+        "{} exists, and this command never overwrites a state. Nothing was changed.",
+        backend.location()
+    );
+    let help = "If it is damaged or outdated, move it aside, and run the command again.";
+    Err(Diagnostic::error("State already exists", detail).help(help).into())
+}
+
+/// Reads the copies on the configured hosts, in their buckets and on this computer, best first.
+fn search(context: &mut Context, session: &Session) -> Result<Search, Stop> {
+    let configured = configured_values(&session.inputs, &session.config_graph);
+    let mut buckets = Vec::new();
+    let mut unread = Vec::new();
+    let clusters = configured.iter().filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
+    for bucket in clusters.filter_map(|(_, cluster)| Bucket::of(cluster)) {
+        trust::check(&context.environment, "bucket", [&*bucket.address()])?;
+        match access_key(&context.environment, &bucket) {
+            Ok(key) => buckets.push((bucket, key)),
+            Err(error) => unread.push((bucket.url(), error)),
+        }
+    }
+    let hosts = member_hosts(configured, &session.inputs.registry);
+    let addresses: BTreeSet<_> = hosts.iter().map(Host::address).collect();
+    let verifier = signing::verifier_of_copies()?;
+    let directory = state_copies::local_storage(&context.environment);
+    let mut search = with_hosts(None, async |world, _| {
+        let mut places: Vec<_> = hosts.into_iter().map(|host| Storage::Host(world, host)).collect();
+        places.extend(buckets.iter().map(|(bucket, key)| Storage::Bucket(bucket, key)));
+        places.extend(directory);
+        Ok(Search::of(&places, &verifier, &addresses).await)
+    })?;
+    search.unread.extend(unread);
+    rank(&mut search.found);
+    Ok(search)
+}
+
+/// Asks before a doubtful copy is used.
+fn confirm(context: &mut Context, chosen: &Chosen<'_>, may_ask: bool) -> Result<(), Stop> {
+    if chosen.doubts.is_empty()
+        || context.ui.confirm(&USE_COPY, &chosen.found.copy.id(), may_ask)?
+    {
+        return Ok(());
+    }
+    context.ui.line("\nCancelled. Nothing was changed.")?;
+    Err(Stop::Cancelled)
+}
+
+fn write(
+    context: &mut Context,
+    backend: Arc<dyn Backend>,
+    chosen: Chosen<'_>,
+    lock_timeout: Duration,
+) -> Result<LockedState, Stop> {
+    let signing = signing::signer(context, &*backend, None)?;
+    let mut locked = lock_missing(context, backend, signing, lock_timeout)?;
+    audit::push(&mut locked, chosen.state, Overwrite::IfNewer)?;
+    context.ui.line(format_args!("Recovered the state to {}.", locked.location()))?;
+    Ok(locked)
+}
+
+/// Locks the place of the lost state, and checks that no other run has written one meanwhile.
+fn lock_missing(
+    context: &mut Context,
+    backend: Arc<dyn Backend>,
+    signing: Signing,
+    timeout: Duration,
+) -> Result<LockedState, Stop> {
+    // `Forced` accepts a journal whose state is gone, and keeps it: it continues the newest copy.
+    let locked = backend::lock_with(
+        context,
+        backend.clone(),
+        signing,
+        OPERATION,
+        Access::Write,
+        timeout,
+        Overwrite::Forced,
+    )?;
+    refuse_existing(&*backend)?;
+    Ok(locked)
+}
+
+/// Imports the running cluster into a new state, with a signing key that the user can decrypt.
+fn import_cluster(
+    context: &mut Context,
+    session: Session,
+    backend: Arc<dyn Backend>,
+    args: &RecoverArgs,
+) -> Result<Exit, Stop> {
+    let identity = session.identity.clone();
+    let open = |file: KeyFile| file.current.open(None, |sealed| identity.unseal(sealed)).ok();
+    let (new_key, key) = match KeyFile::read()?.and_then(open) {
+        Some((key, _)) => (None, key),
+        None => {
+            let (sealed, key) = SealedKey::generate(&*identity, |seed| identity.seal(seed))?;
+            (Some(sealed), key)
+        }
+    };
+    let is_remote = backend.is_remote();
+    let file = new_key.map(if is_remote { KeyFile::from } else { KeyFile::for_local_state });
+    let signing = if is_remote { key } else { Signing::Off };
+    let settings = session.inputs.config.settings.clone();
+    let mut locked = lock_missing(context, backend, signing, args.lock.lock_timeout)?;
+    audit::begin(&mut locked, Some(&settings));
+    // The old key stays until there is a state for the new one: it verifies the copies, which the
+    // user may still find the identity for.
+    if is_remote && let Some(file) = &file {
+        file.save_pending()?;
+    }
+    let outcome = import::run(context, session, &mut locked, args.input, args.confirm.as_deref());
+    if locked.is_changed()
+        && let Some(file) = file
+    {
+        file.save(context)?;
+    }
+    audit::finish(context, &mut locked, outcome)
 }

@@ -280,8 +280,9 @@ impl Runner for Systemd {
         let detail = format!("{name} on {host} is active but is not in this state.");
         let help = help!(
             "If a package started it automatically and it is unused, run `systemctl disable --now \
-             {name}` on the host and apply again. If it belongs to another state, restore that \
-             state. Otherwise, adopt its cluster with `{}` in an empty directory.",
+             {name}` on the host and apply again. If its state is lost, run `{}`. Otherwise, \
+             adopt its cluster with `{}` in an empty directory.",
+            Quorate::StateRecover,
             Quorate::Adopt.with("HOST")
         );
         let refused = Diagnostic::error("etcd is already running on the host", detail).help(help);

@@ -1,0 +1,92 @@
+//! Every later release must open the signed state and the journal that 0.1.0 wrote on real hosts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use quorate_engine::state::{FileStore, Signing, State, parse, peek};
+use quorate_operations::registry;
+use quorate_providers::seal::Unsealer;
+use serde_json::Value as Json;
+
+use super::saved::text;
+
+const REMOTE: &str = "0.1.0-remote";
+const KILLED: &str = "0.1.0-killed-upgrade";
+
+fn recorded(directory: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("state-examples").join(directory)
+}
+
+/// Returns a copy of a recorded directory, because a command may write to its own.
+fn copied(directory: &str) -> tempfile::TempDir {
+    let copy = tempfile::tempdir().unwrap();
+    for entry in fs::read_dir(recorded(directory)).unwrap().map(Result::unwrap) {
+        if entry.path().is_file() {
+            fs::copy(entry.path(), copy.path().join(entry.file_name())).unwrap();
+        }
+    }
+    copy
+}
+
+fn offline_plan(directory: &Path) -> String {
+    let output = Command::new("faketime")
+        .args(["2027-03-01", env!("CARGO_BIN_EXE_quorate"), "plan", "-offline"])
+        .current_dir(directory)
+        .env_clear()
+        .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{}", text(&output));
+    text(&output)
+}
+
+fn assert_is_whole(state: &State) {
+    let mut registry = registry();
+    quorate_engine::provider::terraform_data::register(&mut registry);
+    state.check_schema_versions(&registry).unwrap();
+    for (addr, stored) in &state.objects {
+        assert!(stored.value(addr, &registry).is_some(), "{addr}");
+    }
+    assert_eq!(state.workers(&registry).len(), 2);
+}
+
+#[test]
+fn signed_state_of_0_1_0_is_verified_and_its_key_is_decrypted() {
+    const PLACE: &str = "s3://states/prod/state.json";
+    let read = |name| fs::read_to_string(recorded(REMOTE).join(name)).unwrap();
+    let key: Json = serde_json::from_str(&read("quorate.signing-key")).unwrap();
+    let public_key = key["public_key"].as_str().unwrap();
+    let state = read("state.json");
+    Signing::Verify(public_key.to_owned()).verify(state.as_bytes(), PLACE).unwrap();
+    assert_is_whole(&parse(state.as_bytes(), PLACE).unwrap());
+
+    let identity = Unsealer::with_identities(&read("identity.txt")).unwrap();
+    let seed = identity.unseal(key["sealed_key"].as_str().unwrap()).unwrap();
+    assert_eq!(Signing::from_seed(&seed).unwrap().public_key().unwrap(), public_key);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn cluster_with_workers_of_0_1_0_is_planned_without_changes() {
+    let directory = copied(REMOTE);
+    let path = |name| directory.path().join(name);
+    fs::remove_file(path("backend.hcl")).unwrap();
+    fs::rename(path("state.json"), path("quorate.state.json")).unwrap();
+    let plan = offline_plan(directory.path());
+    assert!(plan.contains("No changes."), "{plan}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn journal_of_a_killed_upgrade_of_0_1_0_is_replayed() {
+    let directory = copied(KILLED);
+    let store = FileStore::new(directory.path().join("quorate.state.json"));
+    let state = peek(&store, &Signing::Off).unwrap();
+    assert_is_whole(&state);
+    let upgrade = &state.under_way[&"module.kubernetes.kubeadm_cluster.this".parse().unwrap()];
+    assert_eq!((upgrade.begun, upgrade.done), (86, 65));
+    assert_eq!(state.history.last().unwrap().exit_status, None);
+    let plan = offline_plan(directory.path());
+    assert!(plan.contains("1.34.3"), "{plan}");
+}
