@@ -9,6 +9,7 @@ use super::without_aws::DENYING_SERVER;
 
 fn with_backend(endpoint: &str) -> Workspace {
     let workspace = applied("");
+    fs::remove_file(path(&workspace, "quorate.signing-key")).unwrap();
     let hcl = format!(
         r#"quorate {{
           backend "s3" {{

@@ -170,7 +170,8 @@ fn json_summary_has_the_kind_of_each_change() {
         let plan: serde_json::Value =
             serde_json::from_str(&dir.quorate(&["show", "-json", "p"])).unwrap();
         assert_eq!(plan["summary"]["clusters"][0]["changes"][0]["kind"], kind, "{printed}");
-        assert_eq!(plan["summary"]["deleted"][0].is_string(), kind == "destroy", "{printed}");
+        // These hosts have no data, and `destroy` keeps the CA key.
+        assert_eq!(plan["summary"]["deleted"], serde_json::json!([]), "{printed}");
     }
 }
 
