@@ -54,8 +54,10 @@ fn cluster_is_rebuilt_from_a_bucket() {
     reader.move_to_new_machine();
     reader.run("! git grep SECRET_KEY");
     let section = "disaster-recovery.md#rebuild-the-cluster-from-a-backup";
-    let output: String = (0..4).map(|_| reader.step(section)).collect();
+    let output: String = (0..3).map(|_| reader.step(section)).collect();
     let output = Vec::from_iter(output.split_whitespace()).join(" ");
+    assert_contains(&output, "comes from s3://backups/etcd/prod/state.");
+    assert!(!output.contains("etcd gets a new CA"), "{output}");
     assert_contains(&output, "Restore module.etcd from s3://backups/etcd/prod/etcd-");
     reader.assert_converged(&THREE);
     assert_eq!(reader.value("later"), "");
@@ -68,11 +70,13 @@ fn cluster_is_rebuilt_from_a_bucket() {
     reader.follow(section);
     reader.assert_converged(&THREE);
 
-    reader.run("rm *.db *.age; install -D -m 600 -t ~/.config/quorate ~/backup/identity.txt");
+    // Without the signing key, no copy of the state is verified.
+    reader.run("rm *.age quorate.signing-key");
+    reader.run("install -D -m 600 -t ~/.config/quorate ~/backup/identity.txt");
     reader.reinstall(&["h1", "h2", "h3"]);
     reader.move_to_new_machine();
-    reader.run("rm ~/backup/quorate.state.json; ! test -e quorate.state.json");
-    let output = reader.follow("disaster-recovery.md#rebuild-the-cluster-without-a-state");
+    let output: String = (0..3).map(|_| reader.step(section)).collect();
+    assert_contains(&output, "Restoring without a state");
     assert_contains(&output, "etcd gets a new CA");
     reader.assert_converged(&THREE);
 }

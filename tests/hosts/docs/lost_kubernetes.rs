@@ -219,7 +219,8 @@ fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
     assert_recovered(&reader, token.trim());
     assert_eq!(worker(), before);
 
-    reader.run("mv quorate.state.json ~/backup; rm quorate.state.json*");
+    // Without the signing key, `restore` uses no copy of the state.
+    reader.run("rm quorate.state.json* quorate.signing-key");
     lose_everything_but_the_worker(&reader);
     reader.configure("kubernetes", "workers = {}");
     let restore = || reader.run_expecting("quorate restore latest", 1);
@@ -232,7 +233,7 @@ fn kubernetes_is_rebuilt_after_an_upgrade_and_a_key_rotation() {
     assert_contains(&reader.run_expecting(outdated, 1), "Encryption key is not in the state");
     assert!(!lab::succeeds_on("h1", "test -e /etc/kubernetes/pki"));
 
-    reader.run("rm quorate.state.json*; quorate restore -etcd-only a.db");
+    reader.run("rm -f quorate.state.json* quorate.signing-key; quorate restore -etcd-only a.db");
     assert_contains(&reader.run_expecting("quorate apply", 3), "kubeconfig");
     assert!(!lab::succeeds_on("h4", "test -e /etc/kubernetes/pki/ca.key"));
 }

@@ -33,6 +33,7 @@ mod recovery;
 mod running_apply;
 mod screens;
 mod shared_cluster;
+mod single_loss_kubernetes;
 mod soaking_kubernetes;
 mod terminal;
 mod unusual_kubernetes;

@@ -62,26 +62,32 @@ fn lost_state_is_recovered() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
     let before = invocations();
     reader.follow("reference/sealing.md#export-the-ca-key");
-    reader.run("mv ca.key ~/backup");
-    // This apply leaves a backup of the state.
+    reader.run("rm ca.key");
     reader.follow("connect-clients.md#get-the-endpoints");
-    reader.run("rm quorate.state.json");
-    assert_contains(&reader.step(section), "endpoints_csv");
 
-    reader.run("rm quorate.state.json*");
-    reader.follow(section);
+    // A new computer has only the repository and the identity, and one host lacks the copy.
+    reader.move_to_new_machine();
+    assert_contains(&reader.run_expecting("quorate plan", 1), "quorate state recover");
+    lab::on("h3", "mv /var/lib/quorate-state /root/aside");
+    assert_contains(&reader.follow(section), "comes from infra0, infra1.");
+    assert_contains(&reader.run("quorate output"), "endpoints_csv");
+    reader.run("quorate cert issue app; rm -r app");
+    assert_eq!(lab::on("h3", "ls /var/lib/quorate-state | wc -l"), "1\n");
+
+    reader.run("unset QUORATE_IDENTITY; rm -r quorate.state.json* ~/.local/share/quorate");
+    let output = reader.follow("disaster-recovery.md#if-the-identity-is-lost-too");
+    assert_contains(&output, "They are encrypted for:");
+    assert_contains(&output, "certificate_authorities = ");
     reader.assert_converged(&THREE);
     assert_eq!(invocations(), before);
-    reader.run("quorate cert issue app");
 
     // Data whose IDs cannot be read is neither started nor given up without a request.
     let damage =
         "dd if=/dev/zero of=$(ls /var/lib/etcd/member/wal/*.wal) bs=64 count=1 conv=notrunc";
-    reader.run("sed -i '/keep_existing_config/,/]/d' main.hcl");
     lab::on("h3", &format!("systemctl stop etcd && {damage}"));
     assert_contains(&reader.run_expecting("quorate plan", 1), "cluster ID cannot be read");
 
-    // An adopted cluster is protected like a created one.
+    // An imported cluster is protected like a created one.
     lab::on("h2", "systemctl stop etcd && rm -r /var/lib/etcd/member");
     let reports = |_| reader.terminal.run("quorate status").1.contains("infra1: has no data");
     assert!((0..20).any(reports), "status does not report the lost data");
