@@ -55,7 +55,7 @@ variable "snapshots" {
     s3 = optional(object({
       bucket     = string
       prefix     = string
-      recipients = list(string)
+      recipients = optional(list(string), [])
       region     = optional(string, "us-east-1")
       endpoint   = optional(string)
       keep_days  = optional(number, 30)

@@ -53,7 +53,7 @@ resource "host_file" "script" {
       done
     }
 
-    binary=$(PATH=${local.quoted.binaries_dir}:$PATH type -P etcdctl) ||
+    ${local.upload_states}binary=$(PATH=${local.quoted.binaries_dir}:$PATH type -P etcdctl) ||
       fail "etcdctl was not found in the etcd image, the binaries directory or PATH. Install it on this host."
     # The image is mounted read-only, so the owners of its files do not matter.
     [[ $binary == ${local.image_dir}/* ]] || require_root_only "$binary"
@@ -130,7 +130,7 @@ resource "host_file" "script" {
     for file in .etcd-*.hashkv; do [ -e "$${file:1:-7}" ] || rm -f -- "$file"; done
     [ -e .first-success ] || touch .first-success
     touch .last-success
-    sync -f .
+    sync -f .${local.report_states}
   EOT
 }
 
@@ -226,7 +226,7 @@ locals {
 
   # The endpoint is listed with the script, which has no secret. An offline plan takes rclone's
   # configuration to be unchanged if it lacks the credentials.
-  reviewed_upload = { for name in ["endpoint", "bucket", "prefix", "keep_days", "recipients"] : name => var.s3[name] if var.s3 != null }
+  reviewed_upload = merge({ for name in ["endpoint", "bucket", "prefix", "keep_days"] : name => var.s3[name] if var.s3 != null }, { for s3 in local.buckets : "recipients" => local.recipients })
 
   review = {
     "host_file.rclone"  = { region = try(var.s3.region, null) }

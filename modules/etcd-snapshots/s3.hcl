@@ -12,12 +12,20 @@ locals {
   buckets  = var.s3 == null ? [] : [var.s3]
   packages = flatten([for s3 in local.buckets : s3.packages == null ? ["age", "rclone"] : s3.packages])
 
+  # Whoever can use the state for a rebuild must be able to read the snapshot that it needs.
+  recipients    = distinct(flatten([for s3 in local.buckets : concat(data.state_recipients.this[0].public_keys, s3.recipients)]))
+  no_recipients = "fail \"<3>The snapshot cannot be encrypted, because the recipients of the state were unknown. Apply again with the state's age identity.\"\n"
+
+  # A write-only key cannot read an object back. rclone before 1.54 rejects the flag --s3-no-head,
+  # but ignores its variable.
+  rclone_settings = join("", [for file in host_file.rclone : "export LC_ALL=C RCLONE_CONFIG=${file.path} RCLONE_S3_NO_HEAD=true"])
+
   # Objects are named etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age, which operations/src/backup
   # relies on. "<3>" marks a line as an error in the journal, so that a failed apply quotes it.
   upload = join("", [for s3 in local.buckets : <<-EOT
 
     outcome="$PWD/$SNAPSHOT was saved, but uploading it failed. No older snapshot was deleted."
-    export LC_ALL=C RCLONE_CONFIG=${host_file.rclone[0].path}
+    ${length(local.recipients) == 0 ? local.no_recipients : ""}${local.rclone_settings}
     remote=s3:${s3.bucket}/${s3.prefix}
     printf -v cluster %x "$(number cluster_id "$status")"
     revision=$(number revision "$status")
@@ -38,8 +46,8 @@ locals {
         '${replace(jsonencode(s3.endpoint), "'", "\\u0027")}' "s3://${s3.bucket}/${s3.prefix}/$object" "$cluster" "$revision" \
         "$(sha256sum < "$SNAPSHOT" | cut -c 1-64)" "$${hashkv:-null}"
       gzip -1n < "$SNAPSHOT" | tail -c +11
-    } | age ${join(" ", [for recipient in s3.recipients : "-r ${recipient}"])} > "$partial"
-    rclone copyto --no-check-dest --s3-no-head --multi-thread-streams=0 "$partial" "$remote/$object" ||
+    } | age ${join(" ", [for recipient in local.recipients : "-r ${recipient}"])} > "$partial"
+    rclone copyto --no-check-dest --multi-thread-streams=0 "$partial" "$remote/$object" ||
       fail "<3>Cannot write to the bucket ${s3.bucket}. Check the endpoint, the region and the credentials."
     # `quorate status` reads the modification time.
     touch -r "$SNAPSHOT" .last-upload
@@ -56,6 +64,10 @@ locals {
     fi
   EOT
   ])
+}
+
+data "state_recipients" "this" {
+  count = length(local.buckets)
 }
 
 resource "host_package" "s3" {

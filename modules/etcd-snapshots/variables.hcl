@@ -123,14 +123,14 @@ variable "s3" {
   type = object({
     bucket     = string
     prefix     = string
-    recipients = list(string)
+    recipients = optional(list(string), [])
     region     = optional(string, "us-east-1")
     endpoint   = optional(string)
     keep_days  = optional(number, 30)
     packages   = optional(list(string))
   })
   default     = null
-  description = "Uploads snapshots to `prefix` in an S3 `bucket`, compressed and encrypted for the age `recipients`, and deletes them after `keep_days`. Set `endpoint` for other providers than AWS. `packages` are installed on the host: age and rclone by default."
+  description = "Uploads snapshots to `prefix` in an S3 `bucket`, compressed and encrypted for the recipients of the state and for any further age `recipients`, and deletes them after `keep_days`. Set `endpoint` for other providers than AWS. `packages` are installed on the host: age and rclone by default."
 
   validation {
     condition     = var.s3 == null ? true : can(regex("^\\w[\\w.-]* [\\w-]+ \\w[\\w.-]*(/\\w[\\w.-]*)*$", "${var.s3.bucket} ${var.s3.region} ${var.s3.prefix}"))
@@ -143,8 +143,8 @@ variable "s3" {
   }
 
   validation {
-    condition     = var.s3 == null ? true : length(var.s3.recipients) > 0 && alltrue([for recipient in var.s3.recipients : can(regex("^age1[a-z0-9]{58}$", recipient))])
-    error_message = "The recipients must be one or more age public keys (age1...)."
+    condition     = var.s3 == null ? true : alltrue([for recipient in var.s3.recipients : can(regex("^age1[a-z0-9]{58}$", recipient))])
+    error_message = "The recipients must be age public keys (age1...)."
   }
 
   validation {

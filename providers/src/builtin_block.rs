@@ -32,6 +32,8 @@ pub enum BuiltinBlock {
     S3Configuration,
     /// The timer of the snapshot job, or its unit file.
     SnapshotTimer,
+    /// The run of the snapshot job during an apply.
+    SnapshotJob,
     /// A block of `host-preparation`, whose whole content comes from the user.
     HostPreparation,
 }
@@ -39,7 +41,7 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 19] = [
+const DECLARATIONS: [Declaration; 20] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::KubernetesRelease, "control-plane", "host_directory", "staged"),
@@ -53,6 +55,7 @@ const DECLARATIONS: [Declaration; 19] = [
     (BuiltinBlock::S3Configuration, "etcd-snapshots", "host_file", "rclone"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "host_file", "timer"),
     (BuiltinBlock::SnapshotTimer, "etcd-snapshots", "systemd_service", "timer"),
+    (BuiltinBlock::SnapshotJob, "etcd-snapshots", "systemd_service", "job"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_kernel", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "container_runtime", "this"),
     (BuiltinBlock::HostPreparation, "host-preparation", "host_package", "this"),

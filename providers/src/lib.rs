@@ -31,6 +31,7 @@ pub mod release_catalog;
 mod rules;
 pub mod seal;
 pub mod service_clients;
+pub mod state_recipients;
 mod tables;
 #[cfg(test)]
 #[path = "../testing/resources.rs"]

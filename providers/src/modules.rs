@@ -46,7 +46,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "release.hcl",
             "variables.hcl"
         ),
-        module!("etcd-snapshots", "main.hcl", "s3.hcl", "variables.hcl"),
+        module!("etcd-snapshots", "main.hcl", "s3.hcl", "state_copies.hcl", "variables.hcl"),
         etcd_module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),
         etcd_module!(
             "etcd-systemd",

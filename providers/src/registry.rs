@@ -15,6 +15,7 @@ use crate::kubeadm::{
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
+use crate::state_recipients::StateRecipients;
 use crate::{etcd, host, kubeadm};
 
 /// Lists every resource type and data source type, with the verifier. Commands use
@@ -26,6 +27,7 @@ pub fn resource_types() -> Registry {
     }
     registry
         .data_source(Arc::new(host::data::HostData))
+        .data_source(Arc::new(StateRecipients::default()))
         .resource(Arc::new(host::file::HostFile))
         .resource(Arc::new(host::directory::HostDirectory))
         .resource(Arc::new(host::kernel::HostKernel))

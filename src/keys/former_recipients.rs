@@ -6,12 +6,13 @@ use quorate_engine::state::{Recipients, State};
 use quorate_engine::value::Value;
 
 /// Fails if a former recipient of the state would still be in an object after the plan.
+/// The snapshot job drops such a recipient by itself, unless the configuration also lists the key.
 ///
 /// All of the history counts, because `state reseal` removes a recipient without a plan. All
 /// objects are searched, because a snapshot job can also come from `builtin:etcd-snapshots` alone,
 /// or encrypt in its `copy` command.
-pub fn check(plan: &Plan, state: &State, configured: &Recipients) -> Result<(), Diagnostic> {
-    for recipient in state.all_recipients().difference(configured) {
+pub fn check(plan: &Plan, state: &State, current: &Recipients) -> Result<(), Diagnostic> {
+    for recipient in state.all_recipients().difference(current) {
         for object in &plan.objects {
             if !object.change.after().is_some_and(|after| mentions(after, recipient)) {
                 continue;

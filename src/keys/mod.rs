@@ -6,3 +6,4 @@ pub mod local_key;
 pub mod recipients;
 pub mod signing;
 pub mod state_access;
+pub mod state_recipients;

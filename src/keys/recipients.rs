@@ -9,9 +9,9 @@ use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_engine::plan::Plan;
 use quorate_engine::state::{LockedState, RecipientChange, Resealed, Signing, State, reseal};
 
-use super::former_recipients;
-use super::identity::Keyring;
+use super::identity::{Keyring, LocalIdentity};
 use super::signing::{self, KeyFile, SealedKey};
+use super::{former_recipients, state_recipients};
 use crate::backend::store_errors::state_failed;
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
@@ -86,6 +86,7 @@ pub fn check(
     plan: &Plan,
     state: &State,
     settings: &Settings,
+    identity: &LocalIdentity,
     key_file: Option<KeyFile>,
     diagnostics: &mut Diagnostics,
 ) -> Result<(), Diagnostic> {
@@ -98,7 +99,7 @@ pub fn check(
         }
     }
     if plan.options.changes_recipients() {
-        former_recipients::check(plan, state, &settings.recipients())?;
+        former_recipients::check(plan, state, &state_recipients::of(settings, state, identity))?;
     } else {
         diagnostics.extend_with(drift_warning(state, settings));
     }

@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 26] = examples![
+const EXAMPLES: [(&str, &str); 27] = examples![
     "container_runtime",
     "data.cni_plugins_release",
     "data.containerd_release",
@@ -36,6 +36,7 @@ const EXAMPLES: [(&str, &str); 26] = examples![
     "data.host",
     "data.kubernetes_release",
     "data.runc_release",
+    "data.state_recipients",
     "etcd_cluster",
     "etcd_service",
     "etcd_static_pod",

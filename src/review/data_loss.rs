@@ -82,6 +82,11 @@ fn pruned_snapshots(plan: &Plan) -> Vec<String> {
     on_hosts.chain(in_buckets).collect()
 }
 
+/// Lists what the plan overwrites after it has saved a copy.
+pub fn overwritten(plan: &Plan) -> Vec<String> {
+    plan.disruptions.iter().flat_map(|turn| turn.overwritten.clone()).collect()
+}
+
 /// Lists the data that the plan renames.
 pub fn set_aside(plan: &Plan) -> Vec<String> {
     on_hosts(plan, |member, step| {

@@ -59,6 +59,8 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     locked_out: Vec<String>,
     set_aside: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    overwritten: Vec<String>,
     #[serde(serialize_with = "plain_lines")]
     deleted: Vec<Help>,
     forgotten_keys: Vec<SealedKeys>,
@@ -156,6 +158,7 @@ impl Summary {
             access,
             locked_out: locked_out(plan).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
+            overwritten: data_loss::overwritten(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
             offline: plan.offline.as_ref().map(Offline::of),
@@ -214,6 +217,7 @@ impl Summary {
             .iter()
             .map(|what| invocation.text(help!("Permanently deleted: {}", what.clone())));
         let mut losses: Vec<String> = deleted.collect();
+        losses.extend(self.overwritten.clone());
         for keys in &self.forgotten_keys {
             losses.push(format!(
                 "The state loses {}. Unless you have a copy, run this before you apply:",

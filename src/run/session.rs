@@ -25,7 +25,6 @@ use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{Backend, Holder, LockedState, Overwrite, State, Status};
 use quorate_engine::value::{Text, Value};
-use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::restore;
 use quorate_providers::downloads::{Product, ReleaseData, ReleaseStore};
 use quorate_providers::modules::builtin_modules;
@@ -41,7 +40,7 @@ use crate::backend::{self, WORKING_DIR, audit, missing_state, versions};
 use crate::files::releases;
 use crate::keys::identity::LocalIdentity;
 use crate::keys::signing::{self, KeyFile};
-use crate::keys::{recipients, state_access};
+use crate::keys::{recipients, state_access, state_recipients};
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
 use crate::process::interrupt::{HeldLock, Interrupts, runtime};
@@ -170,19 +169,10 @@ pub fn checkout(environment: &Environment) -> Option<Inputs> {
     Some(Inputs { config, variables, registry: registry(), files, now: 0 })
 }
 
-/// Adds the warnings about a finished plan. `public_keys` returns those of the operator.
-pub fn warn_about_plan(
-    plan: &Plan,
-    state: &State,
-    public_keys: impl Fn() -> Vec<String>,
-    diagnostics: &mut Diagnostics,
-) {
+/// Adds the warnings about a finished plan.
+pub fn warn_about_plan(plan: &Plan, state: &State, diagnostics: &mut Diagnostics) {
     diagnostics.extend_with(unknown_serials(plan, state));
     diagnostics.extend_with(dropped_serials(plan));
-    let planned = plan.objects.iter().filter_map(|object| object.change.after());
-    for bucket in planned.filter_map(Bucket::of) {
-        diagnostics.extend_with(bucket.check_recipients(&public_keys()));
-    }
 }
 
 /// The maximum number of unfinished objects to list. The rest are counted.
@@ -375,6 +365,7 @@ impl Session {
     ) -> Result<LockedState, Stop> {
         let mut locked = self.open_state(context, operation, Access::Write, args.lock_timeout())?;
         audit::begin(&mut locked, Some(&self.inputs.config.settings));
+        state_recipients::record(&mut locked, &self.inputs.config.settings, &self.identity);
         Ok(locked)
     }
 
@@ -398,7 +389,14 @@ impl Session {
         let settings = &self.inputs.config.settings;
         let key_file = KeyFile::of_locked(locked)?;
         plan.state_access = state_access::of(plan, locked.state(), settings, key_file.as_ref());
-        Ok(recipients::check(plan, locked.state(), settings, key_file, diagnostics)?)
+        Ok(recipients::check(
+            plan,
+            locked.state(),
+            settings,
+            &self.identity,
+            key_file,
+            diagnostics,
+        )?)
     }
 
     /// Reads the state. Locks it if there is a `lock_timeout`.
@@ -446,7 +444,7 @@ impl Session {
     ) -> Result<PlanResult, Stop> {
         let context =
             ObserveContext { look: &*self.hosts, env: &*self.identity, events: &Logged(events) };
-        let inputs = &self.inputs;
+        let inputs = &state_recipients::for_plan(&self.inputs, state, &self.identity);
         let config_graph = &self.config_graph;
         let (planning, observed) =
             prepare(inputs, config_graph, state, options, context, diagnostics).await?;
@@ -455,7 +453,7 @@ impl Session {
         if let Some(error) = errors.find(|error| error.kind == Some(ErrorKind::UntrustedSetting)) {
             return Err(error.clone().into());
         }
-        warn_about_plan(&planning.plan, state, || self.identity.public_keys(), diagnostics);
+        warn_about_plan(&planning.plan, state, diagnostics);
         for warning in bucket_region::check(&self.environment, &planning.plan).await? {
             diagnostics.push(warning);
         }

@@ -169,7 +169,7 @@ impl Copying<'_> {
 fn recipients(state: &State, identity: Option<&LocalIdentity>) -> Recipients {
     match state.used_recipients().last() {
         Some(recorded) if !recorded.is_empty() => recorded.clone(),
-        _ => identity.map(LocalIdentity::own_public_keys).unwrap_or_default().into_iter().collect(),
+        _ => identity.map(LocalIdentity::own_public_keys).unwrap_or_default(),
     }
 }
 

@@ -50,6 +50,62 @@ fn removed_person_cannot_stay_a_recipient_of_backups() {
     }
 }
 
+const BUCKET: &str = r#"s3 = { bucket = "b", prefix = "p" }"#;
+
+/// Returns the recipients in the snapshot job that the last apply has written.
+fn recipients_of_backups(workspace: &Workspace) -> Vec<String> {
+    let output = workspace.run("quorate state pull");
+    let state = String::from_utf8(output.stdout).unwrap();
+    let (_, options) = state.split_once("| age ").unwrap();
+    let (options, _) = options.split_once(" >").unwrap();
+    options.split(' ').filter(|word| *word != "-r").map(str::to_owned).collect()
+}
+
+/// Writes another identity to `new.txt`, and returns its recipient.
+fn new_identity(workspace: &Workspace) -> String {
+    let identity = quorate_providers::seal::generate_identity(time::OffsetDateTime::UNIX_EPOCH);
+    fs::write(path(workspace, "new.txt"), &*identity.text).unwrap();
+    identity.recipient
+}
+
+#[test]
+fn backups_follow_the_recipients_of_the_state() {
+    let workspace = departure(BUCKET);
+    let own = own_recipient(&workspace);
+    let both = recipients_of_backups(&workspace);
+    assert!(both.contains(&own) && both.contains(&OTHER.to_owned()), "{both:?}");
+    let plan = succeeds(&workspace, "quorate plan -offline");
+    assert!(plan.contains("New backups can no longer be decrypted by"), "{plan}");
+    succeeds(&workspace, APPLY);
+    assert_eq!(recipients_of_backups(&workspace), [own]);
+}
+
+#[test]
+fn backups_are_for_the_identity_of_the_state_whoever_plans() {
+    let workspace = applied(PASSWORD);
+    let own = own_recipient(&workspace);
+    let new = new_identity(&workspace);
+    set_snapshots(&workspace, &bucket_for(&[OTHER]));
+    succeeds(&workspace, "quorate plan -out=saved");
+    succeeds(&workspace, "quorate apply saved");
+    assert_eq!(recipients_of_backups(&workspace), [&own, OTHER]);
+    for identity in ["", "absent.txt", "new.txt"] {
+        for plan in ["plan", "plan -offline"] {
+            let command = format!("QUORATE_IDENTITY={identity} quorate {plan} -detailed-exitcode");
+            succeeds(&workspace, &command);
+        }
+    }
+
+    let seal = "quorate {\nseal { identity = \"new.txt\" }\n}";
+    fs::write(path(&workspace, "identity.hcl"), seal).unwrap();
+    let old = workspace.identity();
+    succeeds(&workspace, &format!("quorate state reseal -auto-approve -from={}", old.display()));
+    let plan = succeeds(&workspace, "QUORATE_IDENTITY=absent.txt quorate plan -offline");
+    assert!(plan.contains(&new), "{plan}");
+    succeeds(&workspace, &format!("QUORATE_IDENTITY=new.txt {APPLY}"));
+    assert_eq!(recipients_of_backups(&workspace), [&new, OTHER]);
+}
+
 #[test]
 fn summary_lists_what_a_removed_person_keeps() {
     let workspace = departure(&bucket_for(&[OTHER]));

@@ -43,17 +43,13 @@ fn put(key: &str) {
 }
 
 fn configure_uploads(workspace: &mut Workspace) {
-    let identity = fs::read_to_string(workspace.path().join("home/.config/quorate/identity.txt"));
-    let recipient =
-        identity.unwrap().split_whitespace().find(|w| w.starts_with("age1")).map(String::from);
     let settings = format!(
         r#"{MEMBERS}  snapshot_s3_credentials = {{ access_key = "backup", secret_key = var.secret }}
   snapshots = {{
     schedule = "2099-01-01"
-    s3 = {{ bucket = "backups", prefix = "etcd/prod", endpoint = "{ENDPOINT}", recipients = [{:?}] }}
+    s3 = {{ bucket = "backups", prefix = "etcd/prod", endpoint = "{ENDPOINT}" }}
   }}
-"#,
-        recipient.unwrap()
+"#
     );
     workspace.edit(MEMBERS, &settings);
     workspace.add("variable \"secret\" {\n  sensitive = true\n}\n");
@@ -206,6 +202,60 @@ fn check_disaster_recovery(old: &Workspace, server: &S3Server, newest: &str) {
     for (place, text) in old.everything().into_iter().chain(workspace.everything()) {
         assert!(!text.contains(SECRET), "{place}");
     }
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn job_uploads_new_and_changed_states_with_a_write_only_key() {
+    const NAME: &str = "0a-1.state";
+    lab::lab(&["reset", "h1"]);
+    let server = S3Server::start("backup", SECRET);
+    server.request(&["-X", "PUT"], "backups").unwrap();
+    let mut workspace = Workspace::single_service("");
+    configure_uploads(&mut workspace);
+    workspace.edit(r#"access_key = "backup""#, r#"access_key = "uploader""#);
+    workspace.run(&APPLY).expect_exit(0);
+    let write = |text| {
+        let directory = "/var/lib/quorate-state";
+        lab::on("h1", &format!("mkdir -p {directory}; printf {text} > {directory}/{NAME}"))
+    };
+    let job_succeeds = || lab::succeeds_on("h1", "sleep 1; systemctl start etcd-snapshot.service");
+    let uploaded = |prefix| server.request(&[], &format!("backups/{prefix}/state/{NAME}")).unwrap();
+    let snapshots = || lab::on("h1", "ls /var/backups/etcd/*.db").lines().count();
+
+    // A link without a target stands for a file that vanishes.
+    write("first");
+    lab::on("h1", "ln -s absent /var/lib/quorate-state/0a-0.state");
+    assert!(job_succeeds());
+    assert_eq!(uploaded("etcd/prod"), b"first");
+    server.put(&format!("state/{NAME}"), b"untouched");
+    assert!(job_succeeds());
+    assert_eq!(uploaded("etcd/prod"), b"untouched");
+    let listed = workspace.run(&["snapshot", "list"]).expect_exit(0).out;
+    assert!(listed.contains(PREFIX) && !listed.contains(NAME), "{listed}");
+    workspace.run(&["snapshot", "verify", "latest"]).expect_exit(0);
+
+    write("second");
+    lab::on("h1", "systemctl stop etcd");
+    assert!(!job_succeeds());
+    assert_eq!(uploaded("etcd/prod"), b"second");
+    lab::on("h1", "systemctl start etcd");
+
+    workspace.edit("etcd/prod", "etcd/moved");
+    workspace.run(&APPLY).expect_exit(0);
+    assert_eq!(uploaded("etcd/moved"), b"second");
+
+    // Only the upload of the state needs a temporary file.
+    write("third");
+    let before = snapshots();
+    lab::on("h1", "echo TMPDIR=/absent > /etc/default/etcd-snapshot");
+    assert!(!job_succeeds());
+    assert_eq!(snapshots(), before + 1);
+    lab::on("h1", "rm /etc/default/etcd-snapshot");
+    assert!(job_succeeds());
+    lab::on("h1", "rm -r /var/lib/quorate-state");
+    assert!(job_succeeds());
+    assert_eq!(uploaded("etcd/moved"), b"third");
 }
 
 #[test]

@@ -160,6 +160,7 @@ impl Directory {
             | Query::SourceAddress { .. }
             | Query::User { .. }
             | Query::MissingMount { .. }
+            | Query::MountPoint { .. }
             | Query::Disk { .. }
             | Query::OtherOwner { .. }
             | Query::RaftLog { .. }

@@ -94,6 +94,7 @@ pub(crate) fn check_query(host: &str, query: &Query) -> Result<(), WorldError> {
     | Query::Usage { path, .. }
     | Query::Runs { process: ProcessOf::Lock(path), .. }
     | Query::MissingMount { path }
+    | Query::MountPoint { path }
     | Query::Disk { path }
     | Query::OtherOwner { path, .. }
     | Query::RaftLog { path }) = query

@@ -175,6 +175,8 @@ pub struct World {
     pub users: BTreeSet<String>,
     /// Images that the host does not have and cannot pull.
     pub missing_images: BTreeSet<String>,
+    /// The mount points besides the root.
+    pub mounted: BTreeSet<String>,
     /// Mount points that are configured but not mounted.
     pub unmounted: BTreeSet<String>,
     /// The file systems whose free space is known, by mount point.
@@ -375,6 +377,10 @@ impl Fake {
                 let missing =
                     world.unmounted.iter().find(|mount| path::below(path, mount).is_some());
                 Ok(missing.map_or(Reply::Absent, |mount| Reply::Value(mount.as_str().into())))
+            }
+            Query::MountPoint { path } => {
+                let mount = world.mounted.iter().rfind(|mount| path::below(path, mount).is_some());
+                Ok(mount.map_or(Reply::Absent, |mount| Reply::Value(mount.as_str().into())))
             }
             // A member in memory keeps its identity and its log in one file.
             Query::RaftLog { path } => {

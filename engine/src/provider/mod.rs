@@ -546,6 +546,12 @@ pub trait DataSource: Send + Sync {
         true
     }
 
+    /// Returns true if no change of an object can affect the result. A plan then uses the result
+    /// even if a dependency is about to change, and does not leave the read to the apply.
+    fn is_constant(&self) -> bool {
+        false
+    }
+
     /// Returns the values known without a query: the configuration and values derived from it.
     fn unread(&self, config: &Value) -> Value {
         config.clone()

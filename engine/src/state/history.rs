@@ -31,6 +31,10 @@ pub struct RunRecord {
     pub plan: Option<String>,
     /// The recipients that the command has used, if it may have encrypted a secret.
     pub recipients: Option<Recipients>,
+    /// The public keys of the identity that the state is encrypted for, if `recipients` is empty.
+    /// Only a command that finds or makes them different from the last record has them.
+    #[serde(default, skip_serializing_if = "Recipients::is_empty")]
+    pub default_recipients: Recipients,
     /// True if the command has re-encrypted all secrets for its `recipients`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_resealed: bool,

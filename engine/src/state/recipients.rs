@@ -28,6 +28,14 @@ impl State {
         self.history.iter().skip(last_reseal.unwrap_or(0)).flat_map(|run| &run.recipients)
     }
 
+    /// Returns the public keys that the state was last known to be encrypted for while the `seal`
+    /// block listed none.
+    pub fn default_recipients(&self) -> Option<&Recipients> {
+        let last_reseal = self.history.iter().rposition(|run| run.has_resealed);
+        let runs = self.history.iter().skip(last_reseal.unwrap_or(0));
+        runs.map(|run| &run.default_recipients).rfind(|keys| !keys.is_empty())
+    }
+
     /// Returns everyone who has ever been a recipient.
     pub fn all_recipients(&self) -> Recipients {
         self.history.iter().flat_map(|run| &run.recipients).flatten().cloned().collect()

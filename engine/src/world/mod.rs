@@ -299,6 +299,12 @@ pub enum Query {
         /// The absolute path, which need not exist. Symbolic links are resolved.
         path: String,
     },
+    /// The mount point of the file system that has a path. Answered with [`Reply::Value`], or
+    /// `Absent` for the root file system.
+    MountPoint {
+        /// The absolute path, which need not exist. Symbolic links are resolved.
+        path: String,
+    },
     /// Whether a write-ahead log has entries. Answered with [`Reply::Done`] if it does, otherwise
     /// with `Absent`.
     RaftLog {

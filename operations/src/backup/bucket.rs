@@ -5,7 +5,6 @@
 
 use std::io::{self, Read};
 
-use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::value::Value;
 use quorate_providers::attrs::typed::Names;
@@ -73,22 +72,6 @@ impl Bucket {
     ) -> Result<Vec<(String, u64)>, Diagnostic> {
         let prefix = format!("{}/{STATE_COPIES}", self.0.prefix);
         self.names(key, &prefix).await.map_err(|error| self.list_error(&error))
-    }
-
-    /// Warns if the snapshots are encrypted for none of the operator's public keys.
-    pub fn check_recipients(&self, operator_keys: &[String]) -> Option<Diagnostic> {
-        let first = operator_keys.first()?;
-        let recipients = self.0.recipients.as_ref()?;
-        if operator_keys.iter().any(|key| recipients.contains(key)) {
-            return None;
-        }
-        let detail = format!("The snapshots in {} are not encrypted for {first}.", self.url());
-        let help = help!(
-            "Add that key to `snapshots.s3.recipients`, or make sure that the owner of one of them \
-             runs `{}`.",
-            Quorate::SnapshotVerify.with("latest")
-        );
-        Some(Diagnostic::warning("You cannot decrypt the backups", detail).help(help))
     }
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.

@@ -134,7 +134,8 @@ pub fn corrupt(source: &SnapshotSource) -> Diagnostic {
 fn wrong_identity(source: &SnapshotSource, identity: &Unsealer) -> Diagnostic {
     let own = identity.recipients().join(", ");
     let detail = format!("{source} is not encrypted for {own}. Nothing was changed.");
-    let help = "Set QUORATE_IDENTITY to the identity of one of the `snapshots.s3.recipients`.";
+    let help = "Set QUORATE_IDENTITY to an identity that the state had when the snapshot was \
+                taken, or to that of one of the `snapshots.s3.recipients`.";
     Diagnostic::error("Cannot decrypt snapshot", detail).help(help)
 }
 

@@ -15,7 +15,7 @@ use quorate_engine::scope::PlanOptions;
 use super::{PlanArgs, exit_status};
 use crate::files::{plan_file, releases};
 use crate::keys::signing::KeyFile;
-use crate::keys::{recipients, state_access};
+use crate::keys::{recipients, state_access, state_recipients};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::reporter::Reporter;
@@ -41,6 +41,8 @@ pub fn run(
         let locked = locked.with_uploads(&state, &inputs.registry);
         inputs.registry.data_source(Arc::new(locked));
     }
+    let identity = context.identity(&inputs.config.settings)?;
+    let inputs = state_recipients::for_plan(&inputs, &state, &identity);
 
     let mut offline =
         offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
@@ -48,10 +50,8 @@ pub fn run(
     let key_file = KeyFile::of_backend(&*backend)?;
     offline.set_state_access(state_access::of(offline.plan(), &state, settings, key_file.as_ref()));
     let plan = offline.plan();
-    // The recipients stand for the public keys of the missing identity.
-    let public_keys = || settings.recipients().into_iter().collect();
-    warn_about_plan(plan, &state, public_keys, &mut context.diagnostics);
-    recipients::check(plan, &state, settings, key_file, &mut context.diagnostics)?;
+    warn_about_plan(plan, &state, &mut context.diagnostics);
+    recipients::check(plan, &state, settings, &identity, key_file, &mut context.diagnostics)?;
     let summary = reporter.report_plan(context, plan)?;
     if let Some(path) = &args.out {
         plan_file::save_offline(path, &offline, &inputs, &notices(context.diagnostics.iter()))?;

@@ -79,6 +79,11 @@ pub fn run(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
     }
     let old_key = signing::verifier_of_copies();
     audit::begin(&mut locked, Some(&config.settings));
+    if let Some(run) = &mut locked.run
+        && config.settings.recipients().is_empty()
+    {
+        run.default_recipients = ring.recipients().into_iter().collect();
+    }
     locked.set_exit_status(0)?;
     if let Some((sealed, key)) = new_key {
         let file = KeyFile::from(sealed);

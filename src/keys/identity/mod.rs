@@ -197,8 +197,10 @@ impl LocalIdentity {
         }
         let place = self.location.describe();
         let detail = format!("The snapshot is encrypted, and there is no age identity in {place}.");
-        let help =
-            format!("Set {VARIABLE} to the identity of one of the `snapshots.s3.recipients`.");
+        let help = format!(
+            "Set {VARIABLE} to the identity of the state, or of one of the \
+             `snapshots.s3.recipients`."
+        );
         Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
     }
 
@@ -211,14 +213,9 @@ impl LocalIdentity {
         Ok(self.recipients.is_empty() || own.iter().any(|key| self.recipients.contains(key)))
     }
 
-    /// Returns the public keys of the identity, or else those in the `seal` block.
-    pub fn public_keys(&self) -> Vec<String> {
-        self.identity().map_or_else(|_| self.recipients.clone(), Unsealer::recipients)
-    }
-
     /// Returns the public keys of the identity. There are none if it is missing or invalid.
-    pub fn own_public_keys(&self) -> Vec<String> {
-        self.identity().map(Unsealer::recipients).unwrap_or_default()
+    pub fn own_public_keys(&self) -> Recipients {
+        self.identity().map(Unsealer::recipients).unwrap_or_default().into_iter().collect()
     }
 
     fn identity(&self) -> Result<&Unsealer, Box<Diagnostic>> {

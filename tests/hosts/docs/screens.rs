@@ -41,7 +41,8 @@ fn nine_tasks_fit_their_row_budgets_and_match_the_pages() {
     session.shows("restart-and-reboot.md", "reboot", summary(&reboot));
     session.replace_a_host();
     let backups = session.follow("backup-and-restore.md#store-backups-in-s3");
-    assert_contains(&backups, &session.reader.run("cat recipients.txt").trim()[..20]);
+    let recipient = "sed -n 's/^# public key: //p' ~/.config/quorate/identity.txt";
+    assert_contains(&backups, &session.reader.run(recipient).trim()[..20]);
     session.shows("backup-and-restore.md", "s3", summary(&backups));
     session.recover_quorum();
     session.rebuild();

@@ -60,6 +60,7 @@ fn forgotten_webhook_is_named_by_the_plan(cluster: &mut SharedCluster) {
     judge::kubectl("-n kube-system set env deployment/coredns BY_HAND=yes");
     let plan = unwrapped(&cluster.reader.run("quorate plan"));
     assert_contains(&plan, "env.BY_HAND.value, set by kubectl-set");
+    assert_contains(&plan, "A copy is saved first, in /var/backups/kubernetes/coredns-");
     assert!(!plan.contains("untested"), "{plan}");
     declare(cluster, &lab::kubernetes_before_upgrade(), None);
 }

@@ -82,7 +82,7 @@ pub fn request(scripts: &Scripts, queries: &[Query]) -> Request {
             Query::PathWalk { path } => {
                 commands.push(format!("path_walk {index} {}", word(path)));
             }
-            Query::MissingMount { path } => {
+            Query::MissingMount { path } | Query::MountPoint { path } => {
                 commands.push(format!("answer {index} mounts {}", word(path)));
             }
             Query::Disk { path } => commands.push(format!("disk {index} {}", word(path))),
@@ -494,6 +494,9 @@ impl<'a> ScriptOutput<'a> {
             }
             Query::MissingMount { .. } => {
                 Ok(self.parsed(index, |text| text_reply(mounts::missing(text).as_deref())))
+            }
+            Query::MountPoint { .. } => {
+                Ok(self.parsed(index, |text| text_reply(mounts::containing(text).as_deref())))
             }
             Query::PackageCandidate { .. } => {
                 Ok(self.parsed(index, |text| text_reply(candidate(text))))

@@ -1,8 +1,7 @@
-//! Finds a mount that a host is configured to have, but does not have.
+//! Finds the mount that has a path, and one that a host is configured to have, but does not have.
 //!
-//! Only `/etc/fstab` and the mount units count. They are the host's own record of what should be
-//! mounted, so removing the entry is also how an operator declares a disk lost. A mount by hand
-//! leaves no record, so `restore` asks first.
+//! Only `/etc/fstab` and the mount units count as configured. They are the host's own record of
+//! what should be mounted. A mount by hand leaves no such record, so the state keeps one.
 
 use std::path::Path;
 
@@ -34,9 +33,31 @@ pub(super) fn missing(output: &str) -> Option<String> {
     missing
 }
 
+/// Returns the innermost mount point at or above the path, unless that is the root.
+pub(super) fn containing(output: &str) -> Option<String> {
+    let fields = Fields(output);
+    let path = fields.last("path")?;
+    let mounted = fields.all("mounted");
+    let points = mounted.iter().map(|point| fstab::unescape(point));
+    let above = points.filter(|point| point != "/" && Path::new(&path).starts_with(point));
+    above.max_by_key(String::len)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn innermost_mount_has_the_path() {
+        for (lines, expected) in [
+            ("mounted /\nmounted /sr", None),
+            ("mounted /srv/my\\040disk\nmounted /srv", Some("/srv/my disk")),
+            ("mounted /srv\nmounted /srv/my\\040disk/etcd/wal", Some("/srv")),
+        ] {
+            let found = containing(&format!("path /srv/my disk/etcd\n{lines}\n"));
+            assert_eq!(found.as_deref(), expected, "{lines}");
+        }
+    }
 
     #[test]
     fn configured_mounts_above_the_path_must_be_mounted() {

@@ -569,14 +569,16 @@ impl Planner<'_> {
     /// Returns the value of a data source, and whether it is left to be read during apply.
     fn decide_data(&mut self, instance: &InstanceAt<'_>, configured: &Configured) -> (Value, bool) {
         let addr = &instance.addr;
+        let data_source = self.inputs.registry.find_data_source(&addr.block.kind);
+        let is_constant = data_source.is_some_and(|data_source| data_source.is_constant());
         // A result is outdated if it is for other arguments, or a dependency is about to change.
         if let Some((arguments, result)) = self.observed.data.get(addr)
             && *arguments == configured.typed
-            && !instance.pending
+            && (is_constant || !instance.pending)
         {
             return (result.clone(), false);
         }
-        let after = match self.inputs.registry.find_data_source(&addr.block.kind) {
+        let after = match data_source {
             Some(data_source) => data_source.unread(&configured.typed),
             None => configured.typed.clone(),
         };

@@ -29,6 +29,9 @@ pub struct Disruption {
     pub is_api_down: bool,
     /// What is permanently deleted with its pods, one line for each kind.
     pub lost: Vec<String>,
+    /// What it overwrites after it has saved a copy, as lines for the summary.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub overwritten: Vec<String>,
 }
 
 /// The change of a machine.
@@ -121,6 +124,7 @@ impl Disruption {
             api_servers: BTreeMap::new(),
             is_api_down: false,
             lost: Vec::new(),
+            overwritten: Vec::new(),
         }
     }
 

@@ -8,6 +8,7 @@
 mod before_start;
 mod bootstrap;
 mod conversion;
+pub(crate) mod data_mount;
 mod decision_table;
 mod expired_ca;
 mod facts;
@@ -114,6 +115,7 @@ fn plan_changes(
 ) -> Result<Planned, Refusal> {
     let host = attrs::host(request.proposed)?;
     bootstrap::check_mounted(request, &host)?;
+    data_mount::check(request, &host)?;
     let planned = if attrs::any_unknown(request.config, &runner.inputs()) {
         plan_with_unknowns(runner, schema, request, &host)?
     } else {
@@ -127,6 +129,7 @@ fn plan_changes(
     before_start::insert(&mut planned, 0, open_firewalls);
     let leftover = request.prior.and_then(|prior| test_pod::remove_leftover(prior, &host));
     before_start::insert(&mut planned, 0, leftover);
+    data_mount::ask_during_creation(request, &host, &mut planned);
 
     let rollback_steps = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
     wait::set_timeouts(request.proposed, planned.steps.iter_mut().chain(rollback_steps));

@@ -17,7 +17,7 @@ use super::import;
 use crate::attrs::typed::Names;
 use crate::builtin_block::BuiltinBlock;
 use crate::etcd::plan::inputs::Reader;
-use crate::etcd::plan::{self, membership, preflight};
+use crate::etcd::plan::{self, data_mount, membership, preflight};
 use crate::etcd::runner::stacked::is_stacked;
 use crate::etcd::runner::static_pod::Kubelet;
 use crate::etcd::runner::{self, Runner};
@@ -213,10 +213,11 @@ impl<R: Runner> Resource for MemberType<R> {
         let (Ok(host), Ok(data_dir), Ok(parts)) = place else { return Vec::new() };
         let texts = parts.iter().map(|part| files::ask(&host, attrs, &part.path));
         let data = data_dir::asks(&host, &data_dir);
+        let mount = data_mount::ask(&host, &data_dir);
         let disks = preflight::storage(attrs, data_dir);
         let disks = disks.map(|path| Ask { host: host.clone(), query: Query::Disk { path } });
         let runner_asks = runner.look(attrs, &host);
-        texts.chain(data).chain(runner_asks).chain(disks).collect()
+        texts.chain(data).chain(runner_asks).chain([mount]).chain(disks).collect()
     }
 
     /// Refuses a new member whose disks are too small. The checks cover those of existing members.
@@ -229,7 +230,7 @@ impl<R: Runner> Resource for MemberType<R> {
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         // Nothing was queried because the member's location is unknown. It may still be running.
-        let [replies @ .., _data_disk, _wal_disk] = replies else {
+        let [replies @ .., mount, _data_disk, _wal_disk] = replies else {
             return Seen::Present(attrs.clone());
         };
         let runner = self.runner_of(attrs);
@@ -257,6 +258,7 @@ impl<R: Runner> Resource for MemberType<R> {
         }
         let seen = attrs::with(&seen, [(FILES, found), Lifecycle::data(data)]);
         let seen = attrs::with(&seen, runner.seen(&seen, rest));
+        let seen = data_mount::seen(&seen, mount);
         Seen::Present(attrs::with(&seen, data_elsewhere(runner, &seen)))
     }
 
@@ -296,6 +298,7 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+        let replies = data_mount::without_own_reply(step, replies);
         // A conversion restarts an API server.
         if restart::is_wait(step) {
             return restart::awaited(step, replies);
@@ -303,8 +306,8 @@ impl<R: Runner> Resource for MemberType<R> {
         wait::awaited(step, replies)
     }
 
-    fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-        files::finish(after, replies)
+    fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
+        files::finish(data_mount::finish(&after, steps, replies), replies)
     }
 }
 

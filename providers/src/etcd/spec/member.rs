@@ -156,6 +156,11 @@ attributes! {
         computed restarted_for: Option<String> [bookkeeping()],
         /// The state of the data directory: `present`, `empty` or `absent`.
         computed data: Option<Data>,
+        /// The mount point of the file system on which the data was last seen. Null for the root
+        /// file system.
+        computed data_mount: Option<String> [bookkeeping()],
+        /// True if the data is gone, and so is the file system at `data_mount`. Otherwise null.
+        computed is_unmounted: Option<bool> [volatile()],
         /// The `--initial-cluster-token` that the member was bootstrapped with. Null if it joined
         /// an existing cluster.
         computed cluster_token: Option<String> [bookkeeping()],

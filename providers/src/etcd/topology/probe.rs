@@ -257,7 +257,7 @@ pub fn missing_data_mount(name: &str, path: &str, host: &Host) -> Diagnostic {
     );
     let help = format!(
         "Run `mount {path}` on {host}, and plan again. If the disk is permanently lost, mount a new \
-         one there, or remove the entry from /etc/fstab."
+         one there, or remove the entry from /etc/fstab and replace the member."
     );
     Diagnostic::error("Data mount is missing", detail).help(help)
 }

@@ -1,7 +1,9 @@
 //! Gives the changes of a plan their [`turns`]: restarts and new packages of a
 //! container runtime or a kubelet, upgrades, and removals of nodes.
 
+mod edited_addons;
 pub(crate) mod existing_nodes;
+mod first_snapshot;
 mod manifests;
 mod node_names;
 mod other_workers;
@@ -30,6 +32,7 @@ use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use self::edited_addons::EditedAddon;
 use self::existing_nodes::{ExistingNodes, Transition};
 use self::secret_files::SecretFiles;
 use self::survey::{NodeSurvey, Nodes};
@@ -57,6 +60,8 @@ struct SurveyRequest {
     expects_restarts: bool,
     /// The files to look for, on the host of each control plane node that leaves.
     secret_files: Vec<(Host, SecretFiles)>,
+    /// True if the plan upgrades kubeadm's add-ons.
+    reads_addons: bool,
 }
 
 #[async_trait::async_trait]
@@ -99,6 +104,8 @@ impl Machines for RollingMachines {
         planner.replace_remaining_packages();
         planner.describe_joins();
         planner.record_node_names();
+        // The earlier prerequisite wins, so the manifests do not wait for the first snapshot.
+        planner.result.prerequisites.extend(first_snapshot::prerequisites(plan));
         planner.order_manifests();
         planner.finish()
     }
@@ -110,11 +117,15 @@ impl Machines for RollingMachines {
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut surveys = BTreeMap::new();
-        for (name, SurveyRequest { cluster, selected, secret_files, .. }) in requests {
+        for (name, SurveyRequest { cluster, selected, secret_files, reads_addons, .. }) in requests
+        {
             let mut survey = NodeSurvey::take(look, &cluster, &selected).await;
             for (host, files) in secret_files {
                 let paths = files.find_irreplaceable(look, &host).await;
                 survey.irreplaceable_files.insert(host.address().to_string(), paths);
+            }
+            if reads_addons && let Some(node) = survey.first_ready(&cluster) {
+                survey.edited_addons = EditedAddon::find(look, &node.host).await;
             }
             surveys.insert(name, survey);
         }
@@ -226,6 +237,7 @@ impl<'a> RolloutPlanner<'a> {
             expects_restarts: plan.is_part_of_restore
                 || plan.objects.iter().any(|it| it.is_unfinished && kind(it) != manifest::KIND),
             secret_files: Vec::new(),
+            reads_addons: false,
         };
         self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
     }

@@ -7,6 +7,7 @@ use quorate_engine::world::{Host, Look, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use super::edited_addons::EditedAddon;
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
 use crate::kubeadm::api::drain::{self, NodeQuery, Pods};
@@ -83,6 +84,9 @@ pub struct NodeSurvey {
     pub(crate) registered: BTreeMap<String, Scheduling>,
     /// The files with secrets that the state lacks, by the address of a host that leaves.
     pub(super) irreplaceable_files: BTreeMap<String, BTreeSet<String>>,
+    /// The add-ons with changes by hand. They are read only for an upgrade.
+    #[serde(default)]
+    pub(super) edited_addons: Vec<EditedAddon>,
 }
 
 impl NodeSurvey {
@@ -117,9 +121,7 @@ impl NodeSurvey {
         for (node, health) in join_all(observations).await {
             survey.add_health(cluster, node, health);
         }
-        let via = cluster
-            .control_planes()
-            .find(|node| survey.api_server(node) == ApiServerCondition::Ready);
+        let via = survey.first_ready(cluster);
         let Some(NodeHost { host: via, .. }) = via else { return survey };
         if let Some(nodes) = ask::<Vec<(String, Scheduling)>>(look, via, NodeQuery::All).await {
             survey.registered = nodes.into_iter().collect();
@@ -133,6 +135,11 @@ impl NodeSurvey {
             }
         }
         survey
+    }
+
+    /// Returns the first control plane node whose API server is ready.
+    pub(super) fn first_ready<'c>(&self, cluster: &'c Nodes) -> Option<&'c NodeHost> {
+        cluster.control_planes().find(|node| self.api_server(node) == ApiServerCondition::Ready)
     }
 
     /// Observes the control plane nodes again, and describes what has failed since this survey.

@@ -268,7 +268,7 @@ impl<'a> RolloutPlanner<'a> {
             selected.extend(nodes.iter().find(|node| node.sees_old_addons()));
         }
         let Some(last) = selected.last() else { return Vec::new() };
-        let mut steps = Vec::new();
+        let (mut steps, mut overwritten) = self.save_edited_addons(rollout, last);
         // A restore or a lost node may have undone what an earlier run did to the ConfigMaps.
         let mut procedure = Procedure::UpgradeApply;
         let ends_soak = nodes.iter().any(|node| node.upgrade.versions.is_soaking());
@@ -286,7 +286,8 @@ impl<'a> RolloutPlanner<'a> {
             let Some(from) = &versions.components else { continue };
             let programs = Component::ALL.map(Component::name);
             let attempt = NodeAttempt::resumed_if(versions.is_unfinished);
-            let turn = node.turn(rollout, &programs, from, attempt, has_begun);
+            let mut turn = node.turn(rollout, &programs, from, attempt, has_begun);
+            turn.disruption.overwritten = std::mem::take(&mut overwritten);
             // kubeadm tells the last node by the images, which a soak period has changed already.
             // It would give kube-proxy a later release than the other API servers behave like.
             let skips_addons = ends_soak && node.addr != last.addr;
@@ -300,6 +301,23 @@ impl<'a> RolloutPlanner<'a> {
         steps.extend(last.upgrade.until_addons_are_upgraded());
         self.result.warnings.push(renewal_warning());
         steps
+    }
+
+    /// Returns the steps that save the edited add-ons on a node, and their lines for the summary.
+    fn save_edited_addons(
+        &mut self,
+        rollout: &KubernetesRollout,
+        node: &UpgradingNode<'_>,
+    ) -> (Vec<Step>, Vec<String>) {
+        let NodeUpgrade { to, skipped, .. } = &node.upgrade;
+        self.survey_request(rollout).reads_addons = true;
+        // The node's own API server may be the one that an interrupted upgrade has left down.
+        let ready = rollout.survey.first_ready(&rollout.cluster);
+        // Without any API server nothing can be saved, and only the upgrade can bring one back.
+        let Some(NodeHost { host, .. }) = ready else { return (Vec::new(), Vec::new()) };
+        let edited = rollout.survey.edited_addons.iter();
+        let edited = edited.filter(|addon| addon.is_overwritten(skipped));
+        edited.map(|addon| (addon.save(host, to), addon.describe(host, to))).unzip()
     }
 
     fn upgrade_kubelet(

@@ -395,6 +395,23 @@ async fn skipped_phases_and_ignored_checks_hold_for_an_upgrade() {
     assert!(!steps.concat().contains("kube-proxy"));
 }
 
+#[tokio::test(start_paused = true)]
+async fn edits_to_coredns_are_saved_before_kubeadm_overwrites_them() {
+    let cluster = Cluster::create(&at(OLD)).await;
+    let edit =
+        serde_json::json!({ "manager": "kubectl", "fieldsV1": { "f:spec": { "f:paused": {} } } });
+    let coredns = serde_json::json!({ "metadata": { "generation": 2, "managedFields": [edit] } });
+    cluster.simulation.kubernetes(|api| {
+        api.objects.applied.insert("deployments/coredns".to_owned(), coredns);
+    });
+    let steps = cluster.bench.apply(&at(NEW)).await.steps;
+    let position = |text: &str| steps.iter().position(|step| step.contains(text));
+    let file = format!("/var/backups/kubernetes/coredns-2-before-{NEW}.yaml");
+    let save = position(&format!("save deployment/coredns to {file}")).unwrap();
+    assert!(save < position("kubeadm upgrade").unwrap(), "{steps:#?}");
+    assert_eq!(position("save daemonset/kube-proxy"), None);
+}
+
 /// `adopt` makes the same comparison.
 #[tokio::test(start_paused = true)]
 async fn probe_that_a_hand_edit_of_the_bind_address_has_kept_is_no_drift() {

@@ -11,7 +11,6 @@
 //! An offline plan has the first two. `restored_data` has the rule for a snapshot.
 
 mod alpha_gates;
-mod edited_addons;
 pub mod preflight;
 mod removed_apis;
 pub mod restored_data;

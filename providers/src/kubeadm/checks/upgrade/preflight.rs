@@ -5,7 +5,7 @@ use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::world::{Host, Look, NodeEffect, Query, Reply, Step, join_all};
 
 use super::start::{Origin, check_healthy, version_before_start};
-use super::{alpha_gates, edited_addons, removed_apis, writes};
+use super::{alpha_gates, removed_apis, writes};
 use crate::attrs;
 use crate::host::facts::Facts;
 use crate::kube_formats::version::KubernetesVersion;
@@ -114,9 +114,6 @@ impl<'p> Upgrade<'p> {
         }
         if self.changes_minor_version() {
             findings.extend(removed_apis::warnings(look, &upgraded, self.to).await);
-        }
-        if let Some(host) = upgraded.first() {
-            findings.extend(edited_addons::warning(look, host, self.cluster.after).await);
         }
         // An upgrade that has begun can only go on, so nothing that follows may stop it.
         let versions = self.nodes.iter().map(|(_, versions)| versions);

@@ -300,3 +300,63 @@ async fn initial_member_that_was_never_created_leaves_the_member_list() {
     })
     .await;
 }
+
+/// Boots a host without the disk that was mounted on it by hand.
+fn lose_mount_by_hand(run: &mut Run, host: usize) {
+    run.hosts[host].world().mounted.clear();
+    run.lose_data(host);
+}
+
+async fn assert_only_replace_rebuilds(run: &mut Run, host: usize) -> Result<(), String> {
+    let message = format!("was on the file system at /var/lib, which is not mounted on h{host}");
+    // A refused run must not forget the mount.
+    for _ in 0..2 {
+        assert_refused(run, PlanOptions::default(), &message).await?;
+    }
+    let replace = [run.desired.addr_of(&format!("m{host}")).parse().unwrap()].into();
+    run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
+    assert_eq!(identities(run).len(), 3);
+    run.converge().await
+}
+
+#[tokio::test(start_paused = true)]
+async fn mount_by_hand_is_recorded_without_a_restart_and_is_missed() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            let before = run.simulation.running();
+            run.hosts[2].world().mounted.insert("/var/lib".to_owned());
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            assert_eq!(run.simulation.running(), before);
+            lose_mount_by_hand(run, 2);
+            assert_only_replace_rebuilds(run, 2).await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn mount_by_hand_is_recorded_when_its_member_is_created() {
+    on_both_runtimes(3, |run| {
+        Box::pin(async move {
+            run.hosts[2].world().mounted.insert("/var/lib".to_owned());
+            let replace = [run.desired.addr_of("m2").parse().unwrap()].into();
+            run.apply(PlanOptions { replace, ..PlanOptions::default() }, FOREVER).await?;
+            lose_mount_by_hand(run, 2);
+            assert_only_replace_rebuilds(run, 2).await
+        })
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn member_is_rebuilt_on_a_new_disk_at_the_same_mount_point() {
+    scenario(3, |run| {
+        Box::pin(async move {
+            run.hosts[2].world().mounted.insert("/var/lib".to_owned());
+            run.apply(PlanOptions::default(), FOREVER).await?;
+            run.lose_data(2);
+            run.converge().await
+        })
+    })
+    .await;
+}

@@ -1,0 +1,5 @@
+data "state_recipients" "this" {}
+
+output "recipients" {
+  value = data.state_recipients.this.public_keys
+}
