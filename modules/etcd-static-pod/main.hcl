@@ -156,6 +156,7 @@ resource "etcd_cluster" "this" {
   snapshots = local.snapshots
 
   snapshots_s3            = try(var.snapshots.s3, null)
+  snapshots_copied        = nonsensitive(try(var.snapshots.copy, null) == null ? null : true)
   snapshot_before_changes = var.snapshot_before_changes ? local.snapshot_dir : null
 }
 

@@ -12,26 +12,26 @@ use quorate_engine::apply::{
 use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, Fault};
 use quorate_engine::observe::refresh_remarks;
 use quorate_engine::observed::Observed;
-use quorate_engine::plan::{Plan, Planning, Schedule, UnreachableHost};
+use quorate_engine::plan::{Plan, Planning, Schedule};
 use quorate_engine::preflight::certificate_start::LaggingHost;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
-use quorate_engine::world::Host;
 
 use crate::args::WorkArgs;
+use crate::backend::audit;
 use crate::backend::store_errors::state_failed;
-use crate::backend::{audit, last_state};
 use crate::files::plan_file;
 use crate::keys::recipients::PendingChange;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::{Interrupts, runtime};
 use crate::process::runtime::Runtime;
+use crate::run::local_backup::LocalBackups;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
 use crate::run::{condition, new_keys};
 use crate::state_copies::reseal::Resealing;
-use crate::state_copies::{self, Copying};
+use crate::state_copies::{self, Copying, skipped_hosts};
 use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, is_finished, write_next_command};
 
@@ -293,13 +293,15 @@ impl Work<'_> {
         let mut remaining = plan.plan().options.clone();
         let keys = new_keys::Keys::of(locked.state());
         let former_hosts = state_copies::hosts_of(locked.state());
-        let kept = runtime.block_on(self.keep_state_before(context, plan.plan(), locked));
-        let last_state = kept.inspect_err(|_| runtime.clean_up(self.close()))?;
+        let before =
+            state_copies::before_changes(context, &self.session.hosts, plan.plan(), locked);
+        let last_state =
+            runtime.block_on(before).inspect_err(|_| runtime.clean_up(self.close()))?;
         let is_destroy = plan.plan().options.goal == Goal::Destroy;
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed: BTreeSet<_> = plan.plan().changed_hosts().into_iter().cloned().collect();
         let (mut outcome, mut condition) = runtime.block_on(async {
-            let outcome = self.apply(plan, locked, args.work.parallelism).await;
+            let (outcome, backups) = self.apply_with_backups(context, plan, locked, args).await;
             self.refresh_findings(context, observed, locked, &outcome).await;
             let hosts = &self.session.hosts;
             let is_ok = outcome.is_complete();
@@ -312,7 +314,7 @@ impl Work<'_> {
             if self.is_aborted() {
                 hosts.abandon();
             }
-            Ok((outcome, condition.lines))
+            Ok((outcome, [backups, condition.lines].concat()))
         })?;
         let resealed =
             recipients.and_then(|change| change_recipients(context, change, locked, &mut outcome));
@@ -372,31 +374,23 @@ impl Work<'_> {
         Ok(exit)
     }
 
-    /// Makes sure that the state has a copy before a plan changes it. Before a `destroy`, also keeps
-    /// it under a dated name, which is returned.
-    async fn keep_state_before(
+    /// Applies a plan between the backups on this computer, and returns the lines about them.
+    async fn apply_with_backups(
         &self,
         context: &mut Context,
-        plan: &Plan,
-        locked: &LockedState,
-    ) -> Result<Option<PathBuf>, Stop> {
-        if plan.is_no_op() {
-            return Ok(None);
-        }
-        let hosts = state_copies::hosts_of(locked.state());
-        let skipped = skipped_hosts(&plan.unreached);
-        let copying =
-            Copying { world: &self.session.hosts, locked, hosts: &hosts, skipped: &skipped };
-        if plan.options.goal != Goal::Destroy {
-            // The run ends with another attempt, which reports any failure that lasts.
-            let earlier = context.diagnostics.len();
-            copying.put(context).await;
-            context.diagnostics.split_off(earlier);
-            return Ok(None);
-        }
-        let path = last_state::keep(locked)?;
-        copying.put(context).await;
-        Ok(path)
+        plan: Revalidated,
+        locked: &mut LockedState,
+        args: &ApplyArgs,
+    ) -> (Outcome, Vec<Help>) {
+        let backups = LocalBackups::of(self.session, self.interrupts, plan.plan());
+        let has_changes = !plan.plan().is_no_op();
+        let mut lines = match backups.save_before(context, plan.plan(), locked.state()).await {
+            Ok(lines) => lines,
+            Err(blocked) => return (*blocked, Vec::new()),
+        };
+        let outcome = self.apply(plan, locked, args.work.parallelism).await;
+        lines.extend(backups.save_after(context, locked, &outcome, has_changes).await);
+        (outcome, lines)
     }
 
     /// Checks the cluster again, because the apply may have resolved earlier findings, and new ones
@@ -486,11 +480,6 @@ impl Work<'_> {
     fn is_aborted(&self) -> bool {
         *self.interrupts.stop.borrow() == StopSignal::Abort
     }
-}
-
-/// Returns the hosts that a plan has left out.
-pub(super) fn skipped_hosts(unreached: &[UnreachableHost]) -> Vec<Host> {
-    unreached.iter().map(|unreached| unreached.host.clone()).collect()
 }
 
 /// Returns true if the next run still needs `-replace` for an object. None is replaced twice.

@@ -24,6 +24,7 @@ use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::review::cluster_name;
+use crate::run::last_backup::LastBackup;
 use crate::run::session::{peek, registry, unfinished_restores, with_hosts};
 use crate::view::kubernetes as nodes;
 use crate::view::status::{
@@ -71,8 +72,13 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         }
     };
     let mut old_key = None;
+    let mut local_backups = Vec::new();
     if args.host.is_none() {
-        old_key = signing::old_key_warning(&*backend::of_dir(context)?)?;
+        let backend = backend::of_dir(context)?;
+        old_key = signing::old_key_warning(&*backend)?;
+        if !backend.is_remote() {
+            local_backups = LastBackup::all(context, &state);
+        }
     }
     if !args.json && hosts.iter().all(|host| host.is_on_directory_host) {
         context.diagnostics.extend_with(old_key);
@@ -103,6 +109,8 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     let Report { clusters, kubernetes, failed, mut findings, recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     findings.extend(old_key.map(|warning| Finding::warning("old_signing_key", warning)));
+    let outdated = local_backups.iter().filter_map(|backup| backup.warning(now));
+    findings.extend(outdated.map(|warning| Finding::warning("old_local_backup", warning)));
     for error in &failed {
         let mut diagnostic = error.diagnostic();
         if let Some(name) = &args.host
@@ -130,6 +138,11 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
             now,
             &context.ui.invocation,
         );
+        for (index, cluster) in clusters.iter().enumerate() {
+            let backup = local_backups.iter().find(|backup| backup.is_of(cluster));
+            document["clusters"][index]["last_local_backup"] =
+                json!(backup.and_then(|backup| backup.saved).map(rfc3339));
+        }
         if args.host.is_none() {
             document["directory"] = json!(crate::files::plan_file::directory());
         }
@@ -137,9 +150,16 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     } else {
         for cluster in &clusters {
             write_cluster(&mut context.ui.page(), cluster, now)?;
+            for backup in local_backups.extract_if(.., |backup| backup.is_of(cluster)) {
+                context.ui.line(backup.line("", now))?;
+            }
             if args.between.is_none() {
                 write_not_evaluated(&mut context.ui.page(), &recently_started(cluster, now))?;
             }
+        }
+        // The age matters most when no member responds.
+        for backup in &local_backups {
+            context.ui.line(backup.line(&format!(" of {}", backup.name), now))?;
         }
         for cluster in &kubernetes {
             nodes::write_nodes(&mut context.ui.page(), cluster, now)?;

@@ -80,7 +80,7 @@ impl Environment {
         self.directory("XDG_CACHE_HOME", ".cache")
     }
 
-    /// Returns the directory in which this computer keeps backups.
+    /// Returns the directory in which this computer keeps backups, outside of any repository.
     pub fn backup_dir(&self) -> Option<PathBuf> {
         Some(self.directory("XDG_DATA_HOME", ".local/share")?.join("quorate/backups"))
     }

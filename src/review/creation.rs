@@ -211,12 +211,14 @@ fn backups(plan: &Plan) -> String {
     }
     let input = |name: &str| inputs.get(name).and_then(Json::as_str);
     let Some((schedule, directory)) = input("schedule").zip(input("directory")) else {
-        return "None. To schedule snapshots of etcd, set `snapshots`".to_owned();
+        let kept = if plan.has_remote_state { "None" } else { "Only on this computer" };
+        return format!("{kept}. To schedule snapshots of etcd, set `snapshots`");
     };
     let elsewhere = match (input("bucket"), input("copy")) {
         (Some(bucket), _) => format!(", and in the bucket {bucket}"),
         (None, Some(_)) => ", and passed to your `copy` command".to_owned(),
-        (None, None) => ". No copy leaves these hosts".to_owned(),
+        (None, None) if plan.has_remote_state => ". No copy leaves these hosts".to_owned(),
+        (None, None) => ", and a backup on this computer".to_owned(),
     };
     format!("Snapshots of etcd ({schedule}) in {directory}{elsewhere}")
 }

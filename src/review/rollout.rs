@@ -8,8 +8,11 @@ use super::grouped;
 use crate::wording::text::count;
 
 /// Describes the steps around the changes, and those that are left out.
-pub fn safeguards(Safeguards { before, after, notes }: &Safeguards) -> Vec<String> {
+pub fn safeguards(Safeguards { before, after, notes, local_backups }: &Safeguards) -> Vec<String> {
     let mut lines = Vec::new();
+    if !local_backups.is_empty() {
+        lines.push("First, save an encrypted backup of etcd on this computer".to_owned());
+    }
     if !before.is_empty() {
         lines.push(format!("Before the changes: {}", distinct_operations(before)));
     }

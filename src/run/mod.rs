@@ -2,6 +2,8 @@
 
 mod bucket_region;
 pub mod condition;
+pub mod last_backup;
+pub mod local_backup;
 pub mod maintenance;
 pub mod new_keys;
 pub mod reporter;

@@ -6,16 +6,19 @@
 pub mod reseal;
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::{Plan, UnreachableHost};
+use quorate_engine::scope::Goal;
 use quorate_engine::state::{LockedState, Recipients, State, sealed_attributes};
 use quorate_engine::world::{Act as _, Host};
 use quorate_operations::state_copies::put::{Kept, NewCopy};
 use quorate_operations::state_copies::{CopyName, StateCopy, Storage, member_hosts, upload};
 use quorate_transport::Hosts;
 
-use crate::backend;
+use crate::backend::{self, last_state};
 use crate::keys::identity::{LocalIdentity, now};
 use crate::keys::local_key;
 use crate::process::context::{Context, Stop};
@@ -60,6 +63,37 @@ pub fn keep_restored(
     connected(context, async |context, world| {
         Copying { world, locked, hosts: &hosts, skipped }.after_changes(context, is_complete).await;
     });
+}
+
+/// Makes sure that the state has a copy before a plan changes it. Before a `destroy`, also keeps it
+/// under a dated name, which is returned.
+pub async fn before_changes(
+    context: &mut Context,
+    world: &Hosts,
+    plan: &Plan,
+    locked: &LockedState,
+) -> Result<Option<PathBuf>, Stop> {
+    if plan.is_no_op() {
+        return Ok(None);
+    }
+    let hosts = hosts_of(locked.state());
+    let skipped = skipped_hosts(&plan.unreached);
+    let copying = Copying { world, locked, hosts: &hosts, skipped: &skipped };
+    if plan.options.goal == Goal::Destroy {
+        let path = last_state::keep(locked)?;
+        copying.put(context).await;
+        return Ok(path);
+    }
+    // The run ends with another attempt, which reports any failure that lasts.
+    let earlier = context.diagnostics.len();
+    copying.put(context).await;
+    context.diagnostics.split_off(earlier);
+    Ok(None)
+}
+
+/// Returns the hosts that a plan has left out.
+pub fn skipped_hosts(unreached: &[UnreachableHost]) -> Vec<Host> {
+    unreached.iter().map(|unreached| unreached.host.clone()).collect()
 }
 
 /// Runs `work` until it ends or the user interrupts it. The command has already done what it was

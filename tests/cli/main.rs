@@ -8,6 +8,7 @@
 
 mod advice;
 mod backend_errors;
+mod backups;
 mod client_access;
 mod client_certificates;
 mod compatibility;

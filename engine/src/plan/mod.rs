@@ -27,7 +27,7 @@ use crate::value::{Text, Value};
 use crate::world::{Host, Machine, Step, WorldError};
 
 pub use crate::provider::scheduled_plan::{
-    Safeguarder, Safeguards, ScheduledObject, ScheduledPlan, Verifier,
+    LocalBackup, Safeguarder, Safeguards, ScheduledObject, ScheduledPlan, Verifier,
 };
 pub use cause::{Cause, Causes};
 pub use offline::{Assumptions, OfflinePlan};
@@ -444,6 +444,9 @@ pub struct Plan {
     pub previously_reviewed: BTreeMap<InstanceAddr, BTreeMap<Text, serde_json::Value>>,
     /// The steps around all changes.
     pub safeguards: crate::provider::scheduled_plan::Safeguards,
+    /// True if the state is on a server. The operator's computer then keeps no backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_remote_state: bool,
     /// The causes of the changes that can be traced to configured attributes.
     pub causes: BTreeMap<InstanceAddr, Causes>,
     /// The older version of Quorate that last applied the configuration, if this one has not.

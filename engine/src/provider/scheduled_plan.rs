@@ -25,6 +25,18 @@ pub struct Safeguards {
     pub after: Vec<Step>,
     /// Sentences about safeguards that are left out.
     pub notes: Vec<String>,
+    /// The backups that the caller of `apply` saves on the operator's computer, before it calls.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub local_backups: Vec<LocalBackup>,
+}
+
+/// A backup of a cluster that must be on the operator's computer before the first change.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct LocalBackup {
+    /// The ID of the cluster.
+    pub cluster_id: String,
+    /// True if the plan begins an upgrade of the cluster, or of its client.
+    pub precedes_upgrade: bool,
 }
 
 /// A job of a schedule.

@@ -11,8 +11,8 @@ use quorate_providers::attrs::typed::Names;
 pub use quorate_providers::backend::AccessKey;
 use quorate_providers::etcd::resource::cluster::{ClusterAttrs, S3};
 
-use super::snapshot_file::parse_timestamp;
-use super::source::{CatalogEntry, SnapshotSource, Upload};
+use super::archive::ArchiveName;
+use super::source::{CatalogEntry, SnapshotSource, Storage, Upload};
 
 /// The part of a key after the prefix under which the job uploads the copies of the state.
 const STATE_COPIES: &str = "state";
@@ -47,6 +47,11 @@ impl Bucket {
         &self.0.region
     }
 
+    /// Returns the server's URL, or `None` for AWS.
+    pub fn endpoint(&self) -> Option<&str> {
+        self.0.endpoint.as_deref()
+    }
+
     /// Returns the URL that requests are sent to, with the bucket and the prefix.
     pub fn address(&self) -> String {
         let S3 { bucket, prefix, region, endpoint, .. } = &self.0;
@@ -76,17 +81,19 @@ impl Bucket {
 
     /// Parses a name of the form `etcd-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
     fn entry(&self, name: &str, size: u64) -> Option<CatalogEntry> {
-        let parts = name.split('?').next()?.strip_prefix("etcd-")?.strip_suffix(".db.gz.age")?;
-        let [time, cluster_id, revision] = parts.split('-').collect::<Vec<_>>().try_into().ok()?;
-        u64::from_str_radix(cluster_id, 16).ok()?;
+        let ArchiveName { kind, saved, cluster_id, revision } =
+            ArchiveName::parse(name.split('?').next()?)?;
+        if kind != "etcd" {
+            return None;
+        }
         Some(CatalogEntry {
             source: SnapshotSource::Bucket(self.url() + name),
-            saved: parse_timestamp(time)?,
+            saved,
             size,
-            revision: Some(revision.strip_prefix('r')?.parse().ok()?),
+            revision: Some(revision),
             is_truncated: false,
             is_unconfirmed: false,
-            upload: Some(Upload {
+            storage: Storage::Bucket(Upload {
                 endpoint: self.0.endpoint.clone(),
                 cluster_id: cluster_id.into(),
             }),

@@ -123,6 +123,15 @@ pub fn failed(source: &SnapshotSource, error: &io::Error) -> Diagnostic {
 
 /// Returns the error for an object that is not as the snapshot job wrote it.
 pub fn corrupt(source: &SnapshotSource) -> Diagnostic {
+    if matches!(source, SnapshotSource::File(_) | SnapshotSource::Host { .. }) {
+        let detail = format!(
+            "{source} is truncated, has been modified, or is not a backup that Quorate has \
+             encrypted. Nothing was changed."
+        );
+        let help = "Copy it again from its source, or use another snapshot. If another tool has \
+                    encrypted it, such as your `copy` command, decrypt it first.";
+        return Diagnostic::external("Corrupt snapshot", detail).help(help);
+    }
     let detail = format!("{source} is truncated or has been modified. Nothing was changed.");
     let help = help!(
         "Choose another snapshot from `{}`, and check who can write to the bucket.",
@@ -134,8 +143,8 @@ pub fn corrupt(source: &SnapshotSource) -> Diagnostic {
 fn wrong_identity(source: &SnapshotSource, identity: &Unsealer) -> Diagnostic {
     let own = identity.recipients().join(", ");
     let detail = format!("{source} is not encrypted for {own}. Nothing was changed.");
-    let help = "Set QUORATE_IDENTITY to an identity that the state had when the snapshot was \
-                taken, or to that of one of the `snapshots.s3.recipients`.";
+    let help =
+        "Set QUORATE_IDENTITY to the identity of someone who was a recipient when it was saved.";
     Diagnostic::error("Cannot decrypt snapshot", detail).help(help)
 }
 

@@ -9,11 +9,11 @@ use quorate_engine::quorum::lineage::{ClusterRecord, Standing};
 use quorate_engine::state::rfc3339;
 
 use super::REVISION_MARGIN;
-use super::source::CatalogEntry;
+use super::source::{CatalogEntry, Storage};
 
 /// The snapshots from which `latest` is chosen.
 pub struct Candidates<'a> {
-    /// The snapshots on the hosts and in the bucket, without those that are truncated or skipped.
+    /// The snapshots in all places, without those that are truncated or skipped.
     pub entries: &'a [CatalogEntry],
     /// The state's record of the cluster, if it has one.
     pub record: Option<&'a ClusterRecord>,
@@ -53,7 +53,8 @@ impl<'a> Candidates<'a> {
             Provenance::Superseded => !has_current,
             Provenance::Unknown => self.record.is_none(),
         };
-        let rank = |entry: &&CatalogEntry| (entry.saved, entry.upload.is_none(), entry.revision);
+        let rank =
+            |entry: &&CatalogEntry| (entry.saved, entry.storage == Storage::Host, entry.revision);
         let preferred = self.entries.iter().filter(is_preferred).max_by_key(rank);
         preferred.or_else(|| self.entries.iter().max_by_key(rank))
     }
@@ -168,14 +169,14 @@ mod tests {
             revision: Some(revision),
             is_truncated: false,
             is_unconfirmed: false,
-            upload: None,
+            storage: Storage::Host,
         }
     }
 
     fn object(cluster_id: &str, saved: i64, revision: u64) -> CatalogEntry {
         CatalogEntry {
             source: SnapshotSource::Bucket(format!("s3://b/p/{saved}-{cluster_id}.age")),
-            upload: Some(Upload { endpoint: None, cluster_id: cluster_id.into() }),
+            storage: Storage::Bucket(Upload { endpoint: None, cluster_id: cluster_id.into() }),
             ..file(saved, revision)
         }
     }

@@ -15,7 +15,7 @@ use quorate_providers::host::files::is_on_directory_host;
 use quorate_transport::Hosts;
 
 use super::snapshot_file::{is_complete, remote, timestamp_in_name};
-use super::source::{CatalogEntry, SnapshotSource};
+use super::source::{CatalogEntry, SnapshotSource, Storage};
 
 /// The directory of timer stamp files, whose mtime is when the timer last fired. (systemd.timer(5),
 /// `Persistent=`)
@@ -108,7 +108,7 @@ impl SnapshotLocation {
             revision: revisions.next().flatten(),
             is_truncated: !is_complete(&file.head, file.size),
             is_unconfirmed: !hashes.contains(&format!(".{}.hashkv", file.name)),
-            upload: None,
+            storage: Storage::Host,
         };
         files.iter().zip(paths).map(entry).collect()
     }

@@ -1,5 +1,6 @@
 //! Saves, lists, downloads and verifies etcd snapshots.
 
+pub mod archive;
 pub mod bucket;
 pub mod dating;
 pub mod download;
@@ -7,6 +8,7 @@ pub mod latest;
 pub mod list;
 #[cfg(feature = "remote-state")]
 mod listing_filter;
+pub mod local;
 pub mod manifest;
 pub mod save;
 pub mod snapshot_file;

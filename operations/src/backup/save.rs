@@ -13,7 +13,7 @@ use quorate_engine::world::{Host, Reply};
 use quorate_providers::etcd::KnownMember;
 use quorate_providers::etcd_api::client::Session;
 use quorate_providers::etcd_api::etcdserverpb::SnapshotResponse;
-use quorate_providers::etcd_api::{self, Credentials, Denial};
+use quorate_providers::etcd_api::{self, Credentials, DataHash, Denial};
 use quorate_transport::Hosts;
 use tempfile::NamedTempFile;
 
@@ -31,6 +31,8 @@ pub struct Source {
     pub endpoint: String,
     /// The client TLS files on that host.
     pub credentials: Credentials,
+    /// The hash of the member's data, if a majority has just confirmed it.
+    pub hash: Option<DataHash>,
 }
 
 impl Source {
@@ -40,6 +42,7 @@ impl Source {
             host: member.host.clone(),
             endpoint: member.client_url.clone(),
             credentials: member.credentials.clone(),
+            hash: None,
         }
     }
 }

@@ -25,14 +25,14 @@ pub enum SnapshotSource {
     Latest,
 }
 
-/// A scheduled snapshot, on a host or in a bucket.
+/// A snapshot that Quorate has saved: on a host, in a bucket or on the operator's computer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CatalogEntry {
     /// Where the snapshot is stored.
     pub source: SnapshotSource,
     /// The Unix time at which it was saved, according to its name.
     pub saved: i64,
-    /// The stored size in bytes, which in a bucket is the compressed size.
+    /// The stored size in bytes, which in an archive is the compressed size.
     pub size: u64,
     /// The revision, if it is readable. In a bucket, the revision just before the snapshot.
     pub revision: Option<u64>,
@@ -40,8 +40,22 @@ pub struct CatalogEntry {
     pub is_truncated: bool,
     /// True if it is known that no majority has confirmed the data.
     pub is_unconfirmed: bool,
-    /// `None` for a snapshot on a host.
-    pub upload: Option<Upload>,
+    /// The kind of place that it is in.
+    pub storage: Storage,
+}
+
+/// The places in which snapshots are listed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Storage {
+    /// A member's host. The file names no cluster.
+    Host,
+    /// The cluster's bucket.
+    Bucket(Upload),
+    /// The [directory of backups](super::local) on the operator's computer.
+    ThisComputer {
+        /// The cluster ID in the name.
+        cluster_id: String,
+    },
 }
 
 /// What is known about an object without decrypting it.
@@ -54,15 +68,20 @@ pub struct Upload {
 }
 
 impl CatalogEntry {
-    /// Returns the cluster ID of an object.
+    /// Returns the cluster ID in the name, which a file on a host does not have.
     pub fn cluster_id(&self) -> Option<&str> {
-        Some(&self.upload.as_ref()?.cluster_id)
+        match &self.storage {
+            Storage::Host => None,
+            Storage::Bucket(Upload { cluster_id, .. }) | Storage::ThisComputer { cluster_id } => {
+                Some(cluster_id)
+            }
+        }
     }
 
-    /// Returns true for an object whose name has a time after the Unix time `now`. It would stay
+    /// Returns true for an archive whose name has a time after the Unix time `now`. It would stay
     /// the newest until then.
     pub fn is_postdated(&self, now: i64) -> bool {
-        self.upload.is_some() && self.saved > now + CLOCK_SKEW
+        self.storage != Storage::Host && self.saved > now + CLOCK_SKEW
     }
 }
 
@@ -134,7 +153,7 @@ mod tests {
             revision: None,
             is_truncated: false,
             is_unconfirmed: false,
-            upload: Some(Upload { endpoint: None, cluster_id: "1".into() }),
+            storage: Storage::Bucket(Upload { endpoint: None, cluster_id: "1".into() }),
         };
         let is_postdated = |saved| object(saved).is_postdated(0);
         assert_eq!([-7201, 900, 901].map(is_postdated), [false, false, true]);

@@ -135,5 +135,6 @@ pub async fn pick_snapshot_source(
         let warning = Diagnostic::warning("Snapshot is unconfirmed", detail);
         warnings.push(warning.maybe_help(hashes.comparison.gaps(&[])));
     }
-    Some((Source { host, endpoint: member.client_url.clone(), credentials }, warnings))
+    let hash = hashes.comparison.confirmed(&member.name);
+    Some((Source { host, endpoint: member.client_url.clone(), credentials, hash }, warnings))
 }

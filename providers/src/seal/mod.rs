@@ -11,7 +11,7 @@ use std::io::{self, Read as _, Write as _};
 
 use age::armor::{ArmoredReader, ArmoredWriter, Format};
 use age::secrecy::ExposeSecret as _;
-use age::stream::StreamReader;
+use age::stream::{StreamReader, StreamWriter};
 use age::{DecryptError, Decryptor, Encryptor, x25519};
 use thiserror::Error;
 use time::OffsetDateTime;
@@ -93,13 +93,20 @@ impl Sealer {
     /// # Errors
     /// Fails if the age library fails.
     pub fn seal(&self, secret: &[u8]) -> Result<String, SealError> {
-        let recipients = self.0.iter().map(|recipient| recipient as &dyn age::Recipient);
-        let encryptor = Encryptor::with_recipients(recipients).map_err(io::Error::other)?;
         let armored = ArmoredWriter::wrap_output(Vec::new(), Format::AsciiArmor)?;
-        let mut writer = encryptor.wrap_output(armored)?;
+        let mut writer = self.encrypt(armored)?;
         writer.write_all(secret)?;
         let text = writer.finish()?.finish()?;
         Ok(String::from_utf8(text).map_err(io::Error::other)?)
+    }
+
+    /// Encrypts a stream in age's binary format. It is complete only after the writer's `finish`.
+    ///
+    /// # Errors
+    /// Fails if the header cannot be written.
+    pub fn encrypt<W: io::Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
+        let recipients = self.0.iter().map(|recipient| recipient as &dyn age::Recipient);
+        Encryptor::with_recipients(recipients).map_err(io::Error::other)?.wrap_output(output)
     }
 }
 

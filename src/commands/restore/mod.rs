@@ -15,9 +15,7 @@ use quorate_engine::plan::{Plan, Planning};
 use quorate_engine::quorum::ClusterId;
 use quorate_engine::scope::{PlanOptions, Target, configured_values};
 use quorate_engine::state::State;
-use quorate_engine::value::Value;
 use quorate_engine::world::{Host, LocalFile};
-use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::backup::dating::Dating;
 use quorate_operations::backup::save;
 use quorate_operations::backup::snapshot_file::{Snapshot, remote};
@@ -28,8 +26,9 @@ use quorate_operations::restore::{
 use quorate_providers::etcd::KnownMember;
 use quorate_transport::local::local_file;
 
-use super::apply::{Work, finish, skipped_hosts};
+use super::apply::{Work, finish};
 use super::snapshot::catalog::{self, Catalog, Fetched};
+use super::snapshot::places::Places;
 use super::state::recover;
 use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::{WORKING_DIR, audit};
@@ -37,6 +36,7 @@ use crate::files::downloads;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::runtime;
+use crate::run::local_backup::LocalBackups;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
 use crate::run::{condition, new_keys};
@@ -53,7 +53,7 @@ const PARALLELISM: u16 = 10;
 #[derive(Clone, Debug, ClapArgs)]
 #[command(mut_arg("input", switch))]
 pub struct RestoreArgs {
-    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest scheduled snapshot;
+    /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest snapshot;
     /// omit to recover from the data of the surviving members.
     #[arg(value_hint = ValueHint::FilePath)]
     pub snapshot: Option<SnapshotSource>,
@@ -184,9 +184,15 @@ pub fn run(context: &mut Context, args: &RestoreArgs) -> Result<Exit, Stop> {
         Ok(Some(joined)) => &joined.unreached[..],
         _ => &[],
     };
-    let skipped = skipped_hosts(unreached);
+    let skipped = state_copies::skipped_hosts(unreached);
     let query = condition::query(&session.hosts, final_state, hosts, unreached, is_ok, &interrupts);
-    let condition = runtime.block_on(async { Ok(query.await.lines) }).unwrap_or_default();
+    let mut condition = runtime.block_on(async { Ok(query.await.lines) }).unwrap_or_default();
+    if let Ok(Some(joined)) = &outcome {
+        // The restored cluster has a new ID, and so no backup yet.
+        let backups = LocalBackups::on_hosts(session, &interrupts, hosts);
+        let saving = backups.save_after(restoring.operator.context, restoring.state, joined, true);
+        condition.splice(..0, runtime.block_on(async { Ok(saving.await) }).unwrap_or_default());
+    }
     runtime.clean_up(work.close());
     runtime.shutdown_background();
     downloads::remove_all();
@@ -246,24 +252,19 @@ async fn fetch(
     });
     let objects = stored.chain(configured_values(&session.inputs, &session.config_graph));
     let described = objects.filter(|(addr, object)| cluster.is_described_by(addr, object));
-    // The object in the state comes first, if there is one.
-    let mut described = described.map(|(_, object)| object);
-    let clusters: Vec<Value> = described.next().into_iter().collect();
-    let address = |object: &Value| Bucket::of(object).map(|bucket| bucket.address());
-    let recorded_address = clusters.first().and_then(address);
-    let reconfigured = described.find(|object| address(object) != recorded_address);
+    // The object in the state comes first, if there is one, and the configured one last.
+    let described: Vec<_> = described.collect();
+    let places = described.first().map(|first| {
+        let mut places = Places::new(state, first, described.last());
+        places.record = cluster.record(state, &session.inputs.registry).cloned();
+        places.serves_kubernetes |= cluster.has_control_plane();
+        places
+    });
     let members = cluster.members.iter().map(|member| member.object.clone()).collect();
     let earlier = context.diagnostics.len();
-    let mut catalog = Catalog {
-        context,
-        hosts: &session.hosts,
-        members,
-        clusters,
-        reconfigured,
-        known: &state.known_backups,
-    };
-    let record = cluster.record(state, &session.inputs.registry);
-    let source = catalog.resolve(given, record, &session.identity, false).await?;
+    let clusters = places.into_iter().collect();
+    let mut catalog = Catalog { context, hosts: &session.hosts, state, members, clusters };
+    let source = catalog.resolve(given, &session.identity, false).await?;
     // Failing snapshot jobs matter for the choice of a snapshot, but not for the restore's outcome.
     let Context { ui, diagnostics, sources, .. } = &mut *catalog.context;
     ui.report(&diagnostics.split_off(earlier), sources);

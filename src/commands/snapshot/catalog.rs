@@ -1,11 +1,12 @@
-//! Lists the snapshots on the hosts and in the bucket, and fetches one as a verified local file.
+//! Lists the snapshots on the hosts, in the bucket and on this computer, and fetches one as a
+//! verified local file.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::quorum::lineage::ClusterRecord;
 use quorate_engine::state::{KnownBackup, State};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
@@ -18,11 +19,13 @@ use quorate_operations::backup::manifest::Manifest;
 use quorate_operations::backup::snapshot_file::{
     IfDamaged, OpenSnapshot, Snapshot, remote, timestamp_in_name,
 };
-use quorate_operations::backup::source::{CatalogEntry, SnapshotSource};
+use quorate_operations::backup::source::{CatalogEntry, SnapshotSource, Storage};
 use quorate_providers::etcd_api::DataHash;
 use quorate_transport::Hosts;
 
 use super::access_key::access_key;
+use super::encrypted;
+use super::places::Places;
 use crate::backend::WORKING_DIR;
 use crate::commands::init;
 use crate::commands::status::members;
@@ -36,8 +39,18 @@ use crate::wording::text::rfc3339;
 const MOVED: &str = "It may be forged, or hold another cluster's secrets. Restore it by name only if \
     you know who copied it. If the bucket has versioning, add ?versionId=ID for an earlier version.";
 
+const CHECK_WRITERS: &str =
+    "Unless you have copied objects yourself, check who can write to the bucket.";
+
+const WOULD_DELETE_ALL: &str = "Restoring such a snapshot would delete every object, including the \
+    nodes. If you want that, name it instead of `latest`.";
+
 /// How long saving and uploading a snapshot may take, in seconds.
 const UPLOAD_TIME: i64 = 7200;
+
+/// The stored size in bytes up to which `latest` reads a snapshot to see if it has Kubernetes
+/// objects. A larger one is not from an unused cluster, and a second download would delay a restore.
+const MAX_SEARCHED_SIZE: u64 = 16_000_000;
 
 /// A snapshot in a verified local file.
 pub struct Fetched {
@@ -50,54 +63,65 @@ pub struct Fetched {
     pub record: Option<KnownBackup>,
 }
 
-/// The scheduled snapshots of some clusters.
+/// The snapshots of some clusters.
 pub struct Catalog<'a> {
     pub context: &'a mut Context,
     pub hosts: &'a Hosts,
+    pub state: &'a State,
     /// The members whose hosts may have a snapshot.
     pub members: Vec<Value>,
-    /// The `etcd_cluster` objects whose snapshots count.
-    pub clusters: Vec<Value>,
-    /// The `etcd_cluster` as it is configured, if that names another bucket or prefix than the
-    /// state does. The state may be an old copy, so the newest snapshots may be there.
-    pub reconfigured: Option<Value>,
-    /// The objects that the state knows.
-    pub known: &'a [KnownBackup],
+    /// The clusters whose snapshots count.
+    pub clusters: Vec<Places>,
 }
 
 impl<'a> Catalog<'a> {
-    /// Returns the catalog of `clusters`, with the members and the known objects of a state.
-    pub fn of_state(
-        context: &'a mut Context,
-        hosts: &'a Hosts,
-        state: &'a State,
-        clusters: Vec<Value>,
-    ) -> Catalog<'a> {
-        let members = members(state);
-        Catalog {
-            context,
-            hosts,
-            members,
-            clusters,
-            reconfigured: None,
-            known: &state.known_backups,
-        }
+    /// Returns the catalog of the clusters in the working directory.
+    pub fn of_dir(context: &'a mut Context, hosts: &'a Hosts, state: &'a State) -> Catalog<'a> {
+        let clusters = Places::of_dir(&context.environment, state);
+        Catalog { context, hosts, state, members: members(state), clusters }
     }
 
     /// Lists the snapshots on a cluster's hosts. An unreachable host is only a warning.
-    pub async fn on_hosts(&mut self, cluster: &Value) -> Vec<CatalogEntry> {
-        let Some(location) = SnapshotLocation::of(cluster) else { return Vec::new() };
+    pub async fn on_hosts(&mut self, cluster: &Places) -> Vec<CatalogEntry> {
+        let Some(location) = SnapshotLocation::of(&cluster.object) else { return Vec::new() };
         let (entries, warnings) = location.catalog(self.hosts).await;
         warnings.into_iter().for_each(|warning| self.context.diagnostics.push(warning));
         entries
     }
 
-    /// Lists the snapshots in a cluster's bucket, if it has one.
-    pub async fn in_bucket(&self, cluster: &Value) -> Result<Vec<CatalogEntry>, Diagnostic> {
-        let Some(bucket) = Bucket::of(cluster) else { return Ok(Vec::new()) };
+    /// Lists a cluster's backups on this computer. An unreadable directory is only a warning.
+    pub fn on_this_computer(&mut self, cluster: &Places) -> Vec<CatalogEntry> {
+        cluster.local_backups(&self.context.environment, self.state).unwrap_or_else(|error| {
+            self.context.diagnostics.push(error.as_warning());
+            Vec::new()
+        })
+    }
+
+    /// Lists the snapshots in a cluster's bucket, if it has one, and in its former bucket. That may
+    /// be gone for good, so its failure is only a warning.
+    pub async fn in_buckets(&mut self, cluster: &Places) -> Result<Vec<CatalogEntry>, Diagnostic> {
+        let Some(bucket) = cluster.bucket() else { return Ok(Vec::new()) };
+        let Some(former) = cluster.former_bucket() else { return self.in_bucket(&bucket).await };
+        let mut entries = self.in_bucket(&bucket).await.map_err(with_advice_to_name_a_snapshot)?;
+        match self.in_bucket(&former).await {
+            Ok(mut earlier) => {
+                // A name stands for the copy in the configured bucket, if there is one.
+                let copied: BTreeSet<_> =
+                    entries.iter().filter_map(|entry| entry.source.object_url()).collect();
+                earlier.retain(|entry| {
+                    !entry.source.object_url().is_some_and(|url| copied.contains(url))
+                });
+                entries.extend(earlier);
+            }
+            Err(error) => self.context.diagnostics.push(former_bucket_skipped(&error)),
+        }
+        Ok(entries)
+    }
+
+    async fn in_bucket(&self, bucket: &Bucket) -> Result<Vec<CatalogEntry>, Diagnostic> {
         let environment = &self.context.environment;
         trust::check(environment, "bucket", [&*bucket.address()])?;
-        bucket.list(&access_key(environment, &bucket)?).await
+        bucket.list(&access_key(environment, bucket)?).await
     }
 
     /// Dates an entry of the listing. The start of a known object is read, because its name and all
@@ -109,12 +133,15 @@ impl<'a> Catalog<'a> {
 
     fn record_of(&self, source: &SnapshotSource) -> Option<&KnownBackup> {
         let url = source.object_url()?;
-        self.known.iter().find(|known| known.url == url)
+        self.state.known_backups.iter().find(|known| known.url == url)
     }
 
     /// Returns the reason why an object is not what a host has uploaded under its name, if any.
     fn tampering(&self, entry: &CatalogEntry, manifest: &Manifest) -> Option<String> {
-        if let Some(why) = manifest.displacement(entry) {
+        let url = entry.source.object_url()?;
+        let mut former_buckets = self.clusters.iter().filter_map(Places::former_bucket);
+        let former = former_buckets.find(|bucket| url.starts_with(&bucket.url()));
+        if let Some(why) = manifest.displacement(entry, former.as_ref()) {
             return Some(why);
         }
         let source = &entry.source;
@@ -126,12 +153,11 @@ impl<'a> Catalog<'a> {
         }
     }
 
-    /// Replaces `latest` with the snapshot that it stands for. `record` is the state's record of
-    /// the cluster. With `is_off_host`, the hosts count only if the cluster has no bucket.
+    /// Replaces `latest` with the snapshot that it stands for. With `is_off_host`, only the bucket
+    /// counts if the cluster has one.
     pub async fn resolve(
         &mut self,
         source: &SnapshotSource,
-        record: Option<&ClusterRecord>,
         identity: &LocalIdentity,
         is_off_host: bool,
     ) -> Result<SnapshotSource, Stop> {
@@ -141,31 +167,35 @@ impl<'a> Catalog<'a> {
         let [cluster] = &self.clusters.clone()[..] else {
             return Err(not_found("`latest` requires exactly one cluster.").into());
         };
+        let record = cluster.record.as_ref();
         // Without the bucket, an older snapshot could pass for the latest.
-        let mut entries = self.in_bucket(cluster).await?;
-        if let Some(reconfigured) = &self.reconfigured {
-            let listed = self.in_bucket(reconfigured).await;
-            entries.extend(listed.map_err(with_advice_to_name_a_snapshot)?);
-        }
-        if !is_off_host || Bucket::of(cluster).is_none() {
+        let mut entries = self.in_buckets(cluster).await?;
+        if !is_off_host || cluster.bucket().is_none() {
             entries.extend(self.on_hosts(cluster).await);
+            entries.extend(self.on_this_computer(cluster));
         }
         let mut skipped: Vec<String> = entries.iter().filter_map(postdating).collect();
         entries.retain(|entry| !entry.is_postdated(now()) && !entry.is_truncated);
-        // Only the newest is checked each time, because the check has to open the object.
-        while let Some(entry) = (Candidates { entries: &entries, record }).newest().cloned()
-            && let Some(why) = self.reason_to_skip(&entry, &entries, identity).await?
-        {
-            skipped.push(why);
+        let mut empty = Vec::new();
+        // Only the newest is checked each time, because the checks have to open it.
+        while let Some(entry) = (Candidates { entries: &entries, record }).newest().cloned() {
+            if let Some(why) = self.reason_to_skip(&entry, &entries, identity).await? {
+                skipped.push(why);
+            } else if cluster.serves_kubernetes && self.lacks_kubernetes(&entry, identity).await {
+                empty.push(format!("{} has no Kubernetes objects.", entry.source));
+            } else {
+                break;
+            }
             entries.retain(|other| *other != entry);
         }
-        self.context.diagnostics.extend_with(skipped_warning(&skipped));
+        self.context.diagnostics.extend_with(skipped_warning(&skipped, CHECK_WRITERS));
+        self.context.diagnostics.extend_with(skipped_warning(&empty, WOULD_DELETE_ALL));
         let detail = "Found no snapshot that is complete and can be trusted.";
         let candidates = Candidates { entries: &entries, record };
         let found = candidates.newest().ok_or_else(|| not_found(detail))?;
         candidates.check(found)?;
         if is_off_host {
-            self.check_last_upload(cluster, found).await?;
+            self.check_last_upload(&cluster.object, found).await?;
         }
         Ok(found.source.clone())
     }
@@ -202,7 +232,7 @@ impl<'a> Catalog<'a> {
     ) -> Result<Option<String>, Stop> {
         let source = &entry.source;
         let mut is_unconfirmed = entry.is_unconfirmed;
-        if entry.upload.is_some() {
+        if matches!(entry.storage, Storage::Bucket(_)) {
             let object = self.open(source).await?.content;
             let (manifest, _) = download::decrypt(source, object, identity.for_snapshots()?)?;
             if let Some(why) = self.tampering(entry, &manifest) {
@@ -220,6 +250,16 @@ impl<'a> Catalog<'a> {
         Ok(is_behind.then(|| format!("{source} is unconfirmed, and behind an older snapshot.")))
     }
 
+    /// Returns true if a snapshot is known to have no Kubernetes objects. One that cannot be read is
+    /// not passed over: fetching it reports why.
+    async fn lacks_kubernetes(&mut self, entry: &CatalogEntry, identity: &LocalIdentity) -> bool {
+        if entry.size > MAX_SEARCHED_SIZE {
+            return false;
+        }
+        let opened = self.fetch_unnamed(&entry.source, identity, IfDamaged::Refuse).await;
+        opened.is_ok_and(|snapshot| snapshot.has_kubernetes_objects() == Ok(false))
+    }
+
     /// Verifies a resolved snapshot, which is downloaded first unless it is a local file. An object
     /// that was moved, replaced or postdated is an error, or a warning if the command `asks` before
     /// it uses the file. The caller holds the state lock, and ends with [`downloads::remove_all`].
@@ -235,10 +275,26 @@ impl<'a> Catalog<'a> {
         let undated =
             |snapshot, hash| Fetched { snapshot, hash, dating: Dating::Unknown, record: None };
         match source {
-            SnapshotSource::File(path) => Ok(undated(read_file(path)?, None)),
+            SnapshotSource::File(path) => {
+                let Some(archive) = encrypted::open(path) else {
+                    return Ok(undated(read_file(path)?, None));
+                };
+                let (mut file, local) = create_download(source, timestamp_in_name(path))?;
+                let manifest = encrypted::decrypt(source, archive, identity, &mut file)?;
+                Ok(undated(read_decrypted(source, &local, &manifest)?, manifest.hashkv))
+            }
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
-                let snapshot = download_from_host(self.context, self.hosts, &host, path).await?;
+                let saved = timestamp_in_name(path.as_ref());
+                let (mut file, local) = begin(self.context, source, saved)?;
+                download::from_host(self.hosts, &host, path, &mut file, ticker()).await?;
+                if let Some(manifest) = encrypted::decrypt_in_place(source, &mut file, identity)? {
+                    return Ok(undated(
+                        read_decrypted(source, &local, &manifest)?,
+                        manifest.hashkv,
+                    ));
+                }
+                let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
                 Ok(undated(snapshot, confirmed_hash(self.hosts, &host, path).await))
             }
             _ => self.download_object(source, identity, asks).await,
@@ -255,16 +311,16 @@ impl<'a> Catalog<'a> {
     async fn open(&self, source: &SnapshotSource) -> Result<Opened, Diagnostic> {
         let url = source.to_string();
         let mut buckets = Vec::new();
-        for cluster in self.clusters.iter().chain(&self.reconfigured) {
-            if let Some(bucket) = Bucket::of(cluster)
-                && let Some(name) = url.strip_prefix(&bucket.url())
-            {
-                buckets.push((cluster, bucket, name));
+        for cluster in &self.clusters {
+            for bucket in cluster.bucket().into_iter().chain(cluster.former_bucket()) {
+                if let Some(name) = url.strip_prefix(&bucket.url()) {
+                    buckets.push((bucket, name));
+                }
             }
         }
-        // The longest prefix comes first. Buckets at different endpoints may have the same URL.
-        buckets.sort_by_key(|(.., name)| name.len());
-        for (cluster, bucket, name) in buckets {
+        // The longest prefix comes first. Of two with the same URL, the configured one stays first.
+        buckets.sort_by_key(|(_, name)| name.len());
+        for (bucket, name) in buckets {
             let environment = &self.context.environment;
             trust::check(environment, "bucket", [&*bucket.address()])?;
             let error = match bucket.open(&access_key(environment, &bucket)?, name).await {
@@ -273,7 +329,7 @@ impl<'a> Catalog<'a> {
             };
             // Only the response to a listing says why access fails. It comes second, because a
             // writer of the bucket can make it endless.
-            self.in_bucket(cluster).await?;
+            self.in_bucket(&bucket).await?;
             if error.kind() != std::io::ErrorKind::NotFound {
                 return Err(download::failed(source, &error));
             }
@@ -289,29 +345,34 @@ impl<'a> Catalog<'a> {
         identity: &LocalIdentity,
         if_damaged: IfDamaged,
     ) -> Result<OpenSnapshot, Stop> {
-        let create = || {
-            init::make_dir()?;
-            tempfile::tempfile_in(WORKING_DIR).map_err(|error| download::failed(source, &error))
-        };
-        match source {
-            SnapshotSource::File(path) => Ok(OpenSnapshot::at(path, if_damaged)?),
+        let (file, manifest) = match source {
+            SnapshotSource::File(path) => {
+                let Some(archive) = encrypted::open(path) else {
+                    return Ok(OpenSnapshot::at(path, if_damaged)?);
+                };
+                let mut file = create_unnamed(source)?;
+                let manifest = encrypted::decrypt(source, archive, identity, &mut file)?;
+                (file, Some(manifest))
+            }
             SnapshotSource::Host { host, path } => {
                 let host = self.member_host(host)?;
-                let mut file = create()?;
+                let mut file = create_unnamed(source)?;
                 download::from_host(self.hosts, &host, path, &mut file, ticker()).await?;
-                Ok(OpenSnapshot::open(file, source.to_string(), if_damaged)?)
+                let manifest = encrypted::decrypt_in_place(source, &mut file, identity)?;
+                (file, manifest)
             }
             _ => {
                 let object = self.open(source).await?;
-                let mut file = create()?;
+                let mut file = create_unnamed(source)?;
                 let manifest = self.decrypt_object(source, object, identity, true, &mut file)?;
-                let snapshot = OpenSnapshot::open(file, source.to_string(), if_damaged)?;
-                if snapshot.sha256 != manifest.sha256 {
-                    return Err(download::corrupt(source).into());
-                }
-                Ok(snapshot)
+                (file, Some(manifest))
             }
+        };
+        let snapshot = OpenSnapshot::open(file, source.to_string(), if_damaged)?;
+        if manifest.is_some_and(|manifest| snapshot.sha256 != manifest.sha256) {
+            return Err(download::corrupt(source).into());
         }
+        Ok(snapshot)
     }
 
     async fn download_object(
@@ -324,10 +385,7 @@ impl<'a> Catalog<'a> {
         let head_sha256 = object.head_sha256.clone();
         let (mut file, local) = begin(self.context, source, Some(object.entry.saved))?;
         let manifest = self.decrypt_object(source, object, identity, asks, &mut file)?;
-        let snapshot = Snapshot::read_copy(&local, source.to_string().as_ref())?;
-        if snapshot.sha256 != manifest.sha256 {
-            return Err(download::corrupt(source).into());
-        }
+        let snapshot = read_decrypted(source, &local, &manifest)?;
         let dating = Dating::by_content(self.record_of(source), &snapshot.sha256);
         let record = source.object_url().map(|url| KnownBackup {
             url: url.to_owned(),
@@ -395,8 +453,30 @@ fn begin(
 ) -> Result<(File, PathBuf), Stop> {
     context.ui.line(format_args!("Downloading {source}"))?;
     context.ui.page().flush()?;
+    create_download(source, saved)
+}
+
+fn create_download(source: &SnapshotSource, saved: Option<i64>) -> Result<(File, PathBuf), Stop> {
     init::make_dir()?;
     Ok(downloads::create(saved).map_err(|error| download::failed(source, &error))?)
+}
+
+fn create_unnamed(source: &SnapshotSource) -> Result<File, Stop> {
+    init::make_dir()?;
+    Ok(tempfile::tempfile_in(WORKING_DIR).map_err(|error| download::failed(source, &error))?)
+}
+
+/// Verifies the plaintext of an archive against its checksum and its manifest.
+fn read_decrypted(
+    source: &SnapshotSource,
+    plaintext: &Path,
+    manifest: &Manifest,
+) -> Result<Snapshot, Stop> {
+    let snapshot = Snapshot::read_copy(plaintext, source.to_string().as_ref())?;
+    if snapshot.sha256 != manifest.sha256 {
+        return Err(download::corrupt(source).into());
+    }
+    Ok(snapshot)
 }
 
 /// Reads a local snapshot. If it is damaged, suggests an intact one in the same directory.
@@ -411,10 +491,19 @@ fn read_file(path: &Path) -> Result<Snapshot, Box<Diagnostic>> {
     })
 }
 
+fn former_bucket_skipped(error: &Diagnostic) -> Diagnostic {
+    let detail = format!(
+        "The state names another location than `snapshots.s3` does, and it could not be read. Any \
+         snapshots that are only there are left out. {}",
+        error.detail
+    );
+    Diagnostic::warning("Former bucket skipped", detail)
+}
+
 fn with_advice_to_name_a_snapshot(error: Diagnostic) -> Diagnostic {
     let help = help!(
-        "If that location has no snapshots yet, name one that `{}` shows instead of `latest`.",
-        Quorate::SnapshotList
+        "This location is not the one in the state. If it has no snapshots yet, revert the change \
+         of `snapshots.s3`, or name a snapshot instead of `latest`."
     );
     let help = Help::join([error.help.clone().unwrap_or_default(), help], " ");
     error.help(help)
@@ -431,7 +520,7 @@ fn postdating(entry: &CatalogEntry) -> Option<String> {
     ))
 }
 
-fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
+fn skipped_warning(reasons: &[String], help: &str) -> Option<Diagnostic> {
     const MAX_LISTED: usize = 5;
     if reasons.is_empty() {
         return None;
@@ -440,8 +529,7 @@ fn skipped_warning(reasons: &[String]) -> Option<Diagnostic> {
     if reasons.len() > MAX_LISTED {
         lines.push(format!("... and {} more.", reasons.len() - MAX_LISTED));
     }
-    let help = "Unless you have copied objects yourself, check who can write to the bucket.";
-    Some(Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help))
+    Some(Diagnostic::warning("Snapshots skipped", lines.join("\n")).help(help.to_owned()))
 }
 
 fn not_found(detail: &str) -> Diagnostic {

@@ -141,6 +141,9 @@ fn read<T>(
             Err(error) => {
                 // The damage may be why the keys are missing.
                 context.diagnostics.extend_with(snapshot.damage);
+                if args.snapshot == SnapshotSource::Latest {
+                    context.diagnostics.push(history_of_running_cluster());
+                }
                 Err(error.into())
             }
         }

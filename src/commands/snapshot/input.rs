@@ -5,18 +5,16 @@ use std::path::Path;
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::State;
-use quorate_engine::value::Value;
-use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::backup::save;
 use quorate_operations::backup::snapshot_file::{IfDamaged, OpenSnapshot};
 use quorate_operations::backup::source::SnapshotSource;
 use quorate_transport::Hosts;
 
 use super::catalog::Catalog;
-use super::{configured_clusters, healthy_source};
+use super::{encrypted, healthy_source};
 use crate::backend::{self, WORKING_DIR, audit};
 use crate::commands::init;
-use crate::commands::status::{member_hosts, recorded_clusters};
+use crate::commands::status::member_hosts;
 use crate::process::context::{Context, Stop};
 use crate::run::session::peek;
 use crate::view::meter::ticker;
@@ -51,8 +49,10 @@ impl<'a> Inputs<'a> {
     /// Opens a snapshot. Without a `source`, takes one of the running cluster.
     pub async fn open(&mut self, source: Option<&SnapshotSource>) -> Result<OpenSnapshot, Stop> {
         let snapshot = match source {
-            Some(SnapshotSource::File(path)) => OpenSnapshot::at(path, self.if_damaged)?,
-            Some(remote) => self.download(remote).await?,
+            Some(SnapshotSource::File(path)) if encrypted::open(path).is_none() => {
+                OpenSnapshot::at(path, self.if_damaged)?
+            }
+            Some(other) => self.download(other).await?,
             None => self.running_cluster().await?,
         };
         if !snapshot.has_checksum && snapshot.damage.is_none() {
@@ -76,25 +76,11 @@ impl<'a> Inputs<'a> {
 
     /// Looks where `restore` does, so that `latest` is the same snapshot for both.
     async fn download(&mut self, requested: &SnapshotSource) -> Result<OpenSnapshot, Stop> {
-        let state = self.state()?;
-        let configured = configured_clusters(self.context).unwrap_or_default();
-        let mut clusters = recorded_clusters(&state);
-        if clusters.is_empty() {
-            clusters.clone_from(&configured);
-        }
-        let address = |cluster: &Value| Bucket::of(cluster).map(|bucket| bucket.address());
-        let known: Vec<_> = clusters.iter().map(address).collect();
-        let reconfigured =
-            configured.into_iter().find(|cluster| !known.contains(&address(cluster)));
-        let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
-        let record = cluster_id.and_then(|id| state.cluster(&id.into()));
+        let state = if is_downloaded(Some(requested)) { self.state()? } else { State::default() };
         let settings = backend::settings_of_dir(self.context);
         let identity = self.context.identity(&settings)?;
-        let mut catalog = Catalog {
-            reconfigured,
-            ..Catalog::of_state(self.context, self.hosts, &state, clusters)
-        };
-        let source = catalog.resolve(requested, record, &identity, false).await?;
+        let mut catalog = Catalog::of_dir(self.context, self.hosts, &state);
+        let source = catalog.resolve(requested, &identity, false).await?;
         catalog.fetch_unnamed(&source, &identity, self.if_damaged).await
     }
 

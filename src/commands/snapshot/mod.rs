@@ -3,8 +3,10 @@
 pub mod access_key;
 pub mod catalog;
 mod diff;
+mod encrypted;
 mod export;
 mod input;
+pub mod places;
 mod show;
 
 use std::path::{Path, PathBuf};
@@ -13,13 +15,9 @@ use std::time::{Duration, Instant};
 use clap::{Subcommand, ValueHint};
 use quorate_engine::advice::{Argument, Quorate, help};
 use quorate_engine::apply::Stop::{Abort, Finish};
-use quorate_engine::config_graph::build;
-use quorate_engine::diag::{Diagnostic, Diagnostics};
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Env;
-use quorate_engine::scope::configured_values;
 use quorate_engine::state::{Entry, LockedState, RestoreProof, State, sealed_attributes};
-use quorate_engine::value::Value;
-use quorate_operations::backup::bucket::Bucket;
 use quorate_operations::backup::dating::Dating;
 use quorate_operations::backup::list::SnapshotLocation;
 use quorate_operations::backup::save;
@@ -36,7 +34,7 @@ use quorate_providers::units::size;
 use quorate_transport::Hosts;
 
 use self::catalog::{Catalog, Fetched};
-use super::status::{member_hosts, members, recorded_clusters, ssh_host};
+use super::status::{member_hosts, members, ssh_host};
 use crate::backend::{self, audit};
 use crate::files::downloads;
 use crate::keys::identity::now;
@@ -44,7 +42,7 @@ use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::Interrupts;
 use crate::run::maintenance::{begin, printer};
-use crate::run::session::{checkout, lock_state, peek, registry, with_hosts};
+use crate::run::session::{lock_state, peek, registry, with_hosts};
 use crate::view::meter::ticker;
 use crate::wording::text::{clean, rfc3339, stamp};
 
@@ -61,14 +59,14 @@ pub enum SnapshotCommand {
         #[arg(long)]
         host: Option<String>,
     },
-    /// List the snapshots on the hosts and in the bucket.
+    /// List the snapshots on the hosts, in the bucket and on this computer.
     #[command(after_help = "Example:\n  quorate snapshot list")]
     List,
     /// Prove that a snapshot restores, with a temporary, sandboxed etcd on a member's host.
     #[command(after_help = "Example:\n  quorate snapshot verify latest")]
     Verify {
         /// A local file, HOST:PATH, s3://BUCKET/KEY, or "latest" for the newest snapshot in the
-        /// bucket, or on the hosts if there is no bucket.
+        /// bucket, or anywhere if there is no bucket.
         #[arg(value_hint = ValueHint::FilePath)]
         snapshot: SnapshotSource,
         /// The host to use, by its name in the state (default: any member's host).
@@ -194,40 +192,36 @@ fn no_healthy() -> Diagnostic {
 
 fn list(context: &mut Context) -> Result<Exit, Stop> {
     let state = &peek(context)?;
-    let mut clusters = recorded_clusters(state);
-    if clusters.is_empty() {
-        clusters.extend(configured_clusters(context).into_iter().flatten());
-    }
-    clusters
-        .retain(|cluster| SnapshotLocation::of(cluster).is_some() || Bucket::of(cluster).is_some());
-    if clusters.is_empty() {
-        let detail = "No cluster in the state has scheduled snapshots.";
-        let help =
-            help!("Set `snapshots` in the etcd module, or save one now: {}", Quorate::SnapshotSave);
-        return Err(Diagnostic::error("No scheduled snapshots", detail).help(help).into());
-    }
     with_hosts(None, async |hosts, _| {
-        let mut catalog = Catalog::of_state(context, hosts, state, clusters);
+        let mut catalog = Catalog::of_dir(context, hosts, state);
+        let mut has_listed = false;
         for cluster in &catalog.clusters.clone() {
-            let mut entries = catalog.on_hosts(cluster).await;
-            match catalog.in_bucket(cluster).await {
+            let mut entries = catalog.on_this_computer(cluster);
+            let has_directory = SnapshotLocation::of(&cluster.object).is_some();
+            if entries.is_empty() && !has_directory && cluster.bucket().is_none() {
+                continue;
+            }
+            entries.extend(catalog.on_hosts(cluster).await);
+            match catalog.in_buckets(cluster).await {
                 Ok(uploaded) => entries.extend(uploaded),
                 Err(error) => drop(catalog.context.diagnostics.error(error)),
             }
             entries.sort_by_key(|entry| entry.saved);
             print_entries(&mut catalog, &entries).await?;
+            has_listed = true;
+        }
+        if !has_listed {
+            return Err(no_scheduled_snapshots().into());
         }
         Ok(catalog.context.diagnostics.reported().map(|()| Exit::Success)?)
     })
 }
 
-/// Returns the `etcd_cluster` objects of the configuration, whose snapshots outlive the state.
-fn configured_clusters(context: &Context) -> Option<Vec<Value>> {
-    let inputs = checkout(&context.environment)?;
-    let graph = build(&inputs.config, &mut Diagnostics::default()).ok()?;
-    let objects = configured_values(&inputs, &graph).into_iter();
-    let clusters = objects.filter(|(addr, _)| &*addr.block.kind == "etcd_cluster");
-    Some(clusters.map(|(_, attributes)| attributes).collect())
+fn no_scheduled_snapshots() -> Diagnostic {
+    let detail = "No cluster in the state has scheduled snapshots.";
+    let help =
+        help!("Set `snapshots` in the etcd module, or save one now: {}", Quorate::SnapshotSave);
+    Diagnostic::error("No scheduled snapshots", detail).help(help)
 }
 
 async fn print_entries(catalog: &mut Catalog<'_>, entries: &[CatalogEntry]) -> std::io::Result<()> {
@@ -279,11 +273,8 @@ fn verify(
     let mut precedes_kubernetes = false;
     let result = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let state = locked.state();
-        let clusters = recorded_clusters(state);
-        let cluster_id = clusters.first().and_then(|cluster| cluster.attr("cluster_id")?.as_str());
-        let cluster_record = cluster_id.and_then(|id| state.cluster(&id.into()));
-        let mut catalog = Catalog::of_state(context, hosts, state, clusters);
-        let source = catalog.resolve(requested, cluster_record, &identity, true).await?;
+        let mut catalog = Catalog::of_dir(context, hosts, state);
+        let source = catalog.resolve(requested, &identity, true).await?;
         let Fetched { snapshot, hash, dating, record: backup } =
             catalog.fetch(&source, &identity, false).await?;
         print_snapshot(context, &format!("Read {source}"), &snapshot)?;
@@ -374,8 +365,8 @@ fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop
         }
         Some(why) => {
             let detail = format!("{why} A changed value would go unnoticed, so this is no proof.");
-            let help = "That is normal for a local file, which never has such a hash. For a proof, \
-                        verify a scheduled snapshot on its host or in its bucket.";
+            let help = "That is normal for a local .db file, which never has such a hash. For a \
+                        proof, verify a scheduled snapshot or a .db.gz.age file.";
             let warning = Diagnostic::warning("Snapshot is unconfirmed", detail);
             context.diagnostics.push(warning.help(help));
         }

@@ -171,7 +171,11 @@ impl LocalIdentity {
         Ok(())
     }
 
-    fn sealer(&self) -> Result<&Sealer, Box<Diagnostic>> {
+    /// Returns the sealer for the state's recipients and the user's identity.
+    ///
+    /// # Errors
+    /// Fails if there is neither, or if one is invalid.
+    pub fn sealer(&self) -> Result<&Sealer, Box<Diagnostic>> {
         let made = || self.sealer_for(&self.recipients);
         self.sealer.get_or_init(made).as_ref().map_err(Clone::clone)
     }
@@ -187,7 +191,7 @@ impl LocalIdentity {
             .map_err(|error| invalid_recipient(error).into())
     }
 
-    /// Returns the identity that decrypts the snapshots in a bucket.
+    /// Returns the identity that decrypts the `.db.gz.age` files.
     ///
     /// # Errors
     /// Fails if the identity is missing or invalid.
@@ -197,10 +201,7 @@ impl LocalIdentity {
         }
         let place = self.location.describe();
         let detail = format!("The snapshot is encrypted, and there is no age identity in {place}.");
-        let help = format!(
-            "Set {VARIABLE} to the identity of the state, or of one of the \
-             `snapshots.s3.recipients`."
-        );
+        let help = format!("Set {VARIABLE} to the identity of one of its recipients.");
         Err(Box::new(Diagnostic::error("Identity not found", detail).help(help)))
     }
 

@@ -170,6 +170,7 @@ fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool 
         ("host_file", "source" | "sha256") => true,
         // The snapshot job and the members have the same values.
         ("etcd_cluster", "snapshots" | "snapshots_s3") | ("pki_crl", _) => true,
+        ("etcd_cluster", "snapshots_copied") => true,
         ("etcd_cluster", "ca_file" | "cert_file" | "key_file") => true,
         ("kubeadm_external_etcd", "member_settings") | ("pki_certificate", "address") => true,
         // Each `kubeadm_join` shows its own.

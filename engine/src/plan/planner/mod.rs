@@ -447,6 +447,7 @@ impl<'a> Planner<'a> {
         };
         let (findings, safeguards) = scope.verify(&planning, &self.clusters);
         planning.plan.safeguards = safeguards;
+        planning.plan.has_remote_state = scope.has_remote_state();
         for finding in findings {
             diagnostics.push(finding);
         }

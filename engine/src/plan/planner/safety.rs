@@ -105,7 +105,17 @@ impl Scope<'_> {
         };
         let findings = verifier(&plan).into_iter();
         let findings = findings.map(|finding| with_replace_command(finding, &planning.plan));
-        (findings.collect(), safeguarder(&plan))
+        let mut safeguards = safeguarder(&plan);
+        if self.has_remote_state() {
+            safeguards.local_backups.clear();
+        }
+        (findings.collect(), safeguards)
+    }
+
+    /// Returns true if the configuration keeps its state on a server.
+    pub fn has_remote_state(&self) -> bool {
+        let backend = self.inputs.config.settings.backend.as_ref();
+        backend.is_some_and(|block| block.label.as_deref() != Some("local"))
     }
 }
 

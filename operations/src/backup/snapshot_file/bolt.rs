@@ -104,6 +104,11 @@ impl Element {
 }
 
 impl<F: ReadAt> Database<F> {
+    /// Returns the file that the database is in.
+    pub fn file(&self) -> &F {
+        &self.file
+    }
+
     /// Opens a bbolt file. Returns `None` if it is not a database.
     pub fn open(file: F) -> io::Result<Option<Self>> {
         let mut meta = [0; META_LEN];

@@ -21,6 +21,7 @@ use quorate_engine::world::Host;
 use quorate_providers::kube_formats::encryption::key_name_in;
 
 use self::bolt::{Database, ReadAt};
+use super::archive::ArchiveName;
 
 pub use self::mvcc::Revision;
 pub use self::open::{IfDamaged, OpenSnapshot};
@@ -57,8 +58,8 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    /// Warns if nothing had been written yet, for a cluster that Kubernetes uses. The first
-    /// scheduled snapshots are like that, because the job is tried before `kubeadm init`.
+    /// Warns if nothing had been written yet, for a cluster that Kubernetes uses. A snapshot
+    /// from before `kubeadm init` is like that.
     pub fn precedes_kubernetes(&self) -> Option<Diagnostic> {
         if self.revision > 1 {
             return None;
@@ -173,6 +174,9 @@ impl Snapshot {
 /// Parses the timestamp in a file name such as `etcd-20261220T020000Z.db`, the format that Quorate
 /// and the snapshot timers use.
 pub fn timestamp_in_name(path: &Path) -> Option<i64> {
+    if let Some(archive) = ArchiveName::parse(path.file_name()?.to_str()?) {
+        return Some(archive.saved);
+    }
     parse_timestamp(path.file_stem()?.to_str()?.rsplit('-').next()?)
 }
 
@@ -262,7 +266,8 @@ fn scan_failure(name: &str, error: &io::Error) -> Diagnostic {
 
 fn not_a_snapshot(path: &Path) -> Box<Diagnostic> {
     let detail = format!("{} is not an etcd snapshot.", path.display());
-    let help = "If the file is encrypted or compressed, decrypt or decompress it first.";
+    let help =
+        "If another tool has encrypted or compressed the file, decrypt or decompress it first.";
     Box::new(Diagnostic::error("Not a snapshot", detail).help(help))
 }
 

@@ -113,6 +113,25 @@ impl OpenSnapshot {
         Ok(OpenSnapshot { name, size, sha256, revision, has_checksum, damage, database, salvage })
     }
 
+    /// Returns the open file.
+    pub(in crate::backup) fn file(&self) -> &File {
+        self.database.file()
+    }
+
+    /// Returns true if an API server has written any value. It stores most objects as protobuf
+    /// behind `k8s\0`, or encrypted behind `k8s:enc:`, whatever its `--etcd-prefix` is.
+    /// (kubernetes.io: "Kubernetes API Concepts", "Encrypting Confidential Data at Rest")
+    ///
+    /// # Errors
+    /// Fails if the file is unreadable or corrupt.
+    pub fn has_kubernetes_objects(&self) -> Result<bool, Diagnostic> {
+        let is_object =
+            |value: &[u8]| value.starts_with(b"k8s\0") || value.starts_with(b"k8s:enc:");
+        let mut has_objects = false;
+        self.scan(|revision| has_objects |= revision.value.is_some_and(is_object))?;
+        Ok(has_objects)
+    }
+
     /// Returns the size in bytes that counts toward etcd's quota. A member's own file is longer,
     /// because bbolt extends it ahead of its pages.
     pub fn database_size(&self) -> u64 {

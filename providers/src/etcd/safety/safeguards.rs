@@ -2,7 +2,7 @@
 //! hashes, a snapshot before a risky change, and the checks of an upgrade. Starting a member needs
 //! none.
 
-use quorate_engine::plan::{Safeguards, ScheduledObject, ScheduledPlan};
+use quorate_engine::plan::{LocalBackup, Safeguards, ScheduledObject, ScheduledPlan};
 use quorate_engine::quorum::MemberChangeKind::{self, Join, Leave, Restart};
 use quorate_engine::quorum::{Cluster, Member, ObservedMember};
 use quorate_engine::value::Value;
@@ -121,6 +121,13 @@ impl PlannedMember<'_> {
         versions.any(|object| self.risky_settings(object) == *settings)
     }
 
+    fn is_upgraded(&self) -> bool {
+        let Some((before, after)) = self.object.before.zip(self.risky_change()) else {
+            return false;
+        };
+        after.release > self.risky_settings(before).release
+    }
+
     fn is_upgraded_from_3_5(&self) -> bool {
         let Some(after) = self.object.after else { return false };
         let Some(planned) = self.risky_settings(after).release else { return false };
@@ -171,6 +178,9 @@ impl<'p> ChangedMembers<'p> {
             note_no_snapshot("this plan finishes or reverts an earlier change");
             directory = None;
         }
+        if directory.is_some() {
+            safeguards.local_backups.extend(self.local_backup());
+        }
         safeguards.before.extend(self.compare_before(running, directory));
         safeguards.before.extend(self.prepare_for_3_6());
         safeguards.after.extend(self.compare_after());
@@ -206,6 +216,24 @@ impl<'p> ChangedMembers<'p> {
         // A cluster that has never formed has no data to save.
         self.model.recorded_id()?;
         self.configured_directory()
+    }
+
+    /// Returns the backup that goes with the snapshot before a change, unless the hosts have sent
+    /// theirs elsewhere. A rollback may mean reinstalling them, which deletes that snapshot.
+    fn local_backup(&self) -> Option<LocalBackup> {
+        let resource = self.model.clients.iter().find(|client| client.kind() == CLUSTER)?;
+        let recorded = resource.before?;
+        // A bucket that this plan adds has no backup yet.
+        if !cluster::keeps_backups_on_hosts(recorded) {
+            return None;
+        }
+        // The apply that was creating the cluster has not finished.
+        cluster::ClusterAttrs::of(recorded).cluster_id()?;
+        let upgrades_etcd = self.members.iter().any(PlannedMember::is_upgraded);
+        Some(LocalBackup {
+            cluster_id: self.model.recorded_id()?.to_owned(),
+            precedes_upgrade: upgrades_etcd || self.starts_kubernetes_upgrade(),
+        })
     }
 
     /// Returns `None` if the user has turned the snapshots before changes off.

@@ -84,6 +84,9 @@ attributes! {
         /// The bucket that the hosts upload snapshots to. Used by `quorate snapshot list` and
         /// `quorate restore`.
         optional snapshots_s3: Option<S3> = None,
+        /// True if a command copies the snapshots off the hosts. With neither this nor a bucket, and
+        /// with a local state, `quorate apply` keeps backups on the operator's computer.
+        optional snapshots_copied: Option<bool> = None,
         /// The directory on a member's host for a snapshot before a new etcd version, user or data
         /// directory, and before `destroy`. By default, none is taken.
         optional snapshot_before_changes: Option<String> [validated_by(no_path)] = None,
@@ -410,6 +413,12 @@ impl MemberEndpoint {
 pub fn members(object: &Value) -> Vec<MemberEndpoint> {
     let entries = object.attr(MEMBERS).and_then(Value::entries).into_iter().flatten();
     entries.filter_map(|(name, value)| MemberEndpoint::of(name, value)).collect()
+}
+
+/// Returns true unless the hosts of an `etcd_cluster` are known to send their snapshots elsewhere.
+pub fn keeps_backups_on_hosts(object: &Value) -> bool {
+    let cluster = ClusterAttrs::of(object);
+    cluster.snapshots_s3().is_none() && cluster.snapshots_copied() != Some(true)
 }
 
 /// Returns true if an `etcd_cluster` object has this member.

@@ -79,6 +79,37 @@ async fn comparison_ignores_only_members_that_leave_before_any_member_starts() {
     assert_eq!(ignored(&run).await, "[]");
 }
 
+/// Returns for each backup on the operator's computer whether it is kept as that of an upgrade.
+async fn local_backups(run: &Run, hcl: &str, goal: Goal) -> Vec<bool> {
+    let backups = run.bench.run(hcl, goal, false).await.0.safeguards.local_backups;
+    backups.iter().map(|backup| backup.precedes_upgrade).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn backup_on_this_computer_precedes_a_risky_change_unless_there_is_a_better_place() {
+    let mut run = Run::bootstrapped(Desired::new(3, true, 1), SharedTrace::default()).await;
+    let applied = run.desired.clone();
+    assert_eq!(local_backups(&run, &run.hcl(), Goal::Destroy).await, [false]);
+    for (edit, expected) in [
+        ((|desired| desired.flag = 1) as fn(&mut Desired), &[][..]),
+        (|desired| desired.data_dir = 1, &[false]),
+        (|desired| desired.release = 2, &[true]),
+    ] {
+        run.desired = applied.clone();
+        edit(&mut run.desired);
+        assert_eq!(local_backups(&run, &run.hcl(), Goal::Converge).await, expected);
+    }
+    let module = "module \"etcd\" {";
+    let off = run.hcl().replace(module, &format!("{module}\nsnapshot_before_changes = false"));
+    let remote = run.hcl() + "\nquorate {\nbackend \"http\" {}\n}\n";
+    for hcl in [off, remote] {
+        assert!(local_backups(&run, &hcl, Goal::Converge).await.is_empty(), "{hcl}");
+    }
+    run.begin_outage(0, Outage::Stopped);
+    run.begin_outage(1, Outage::Stopped);
+    assert!(local_backups(&run, &run.hcl(), Goal::Destroy).await.is_empty());
+}
+
 #[tokio::test(start_paused = true)]
 async fn only_the_first_comparison_excuses_a_member_that_is_down() {
     let mut run = Run::bootstrapped(Desired::new(3, true, 1), SharedTrace::default()).await;
