@@ -285,7 +285,7 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
         add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
     }
     let comment =
-        "Daily snapshots on each host. Add `s3` or `copy` to store them off the hosts too.";
+        "Daily snapshots on each host. Add `s3` to upload them to a bucket.";
     add(comment, SNAPSHOTS);
     text
 }

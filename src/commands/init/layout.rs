@@ -101,7 +101,7 @@ impl Layout<'_> {
             lines.push(string("etcd_version", DEFAULT_VERSION));
         }
         lines.extend(self.etcd.etcd_mirror.iter().map(|mirror| string("etcd_mirror", mirror)));
-        lines.push(format!("{SNAPSHOTS} # add `s3` or `copy` to keep them off the hosts"));
+        lines.push(format!("{SNAPSHOTS} # add `s3` to upload them to a bucket"));
         if self.kubernetes.shares_machine_with(self.members) {
             lines.extend(SHARED_INPUTS.map(str::to_owned));
         }

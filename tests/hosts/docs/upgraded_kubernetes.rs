@@ -12,7 +12,7 @@ use super::shared_cluster::{Layout, SharedCluster};
 use crate::{judge, lab};
 
 const UPGRADE: &str = "upgrade-kubernetes.md#upgrade-in-one-step";
-const KEEP_SNAPSHOT: &str = "upgrade-kubernetes.md#keep-the-snapshot";
+const FIND_SNAPSHOT: &str = "upgrade-kubernetes.md#find-the-snapshot";
 const REBUILD: &str = "upgrade-kubernetes.md#rebuild-with-the-old-version";
 
 const WORKER: &str = "h4";
@@ -129,11 +129,8 @@ fn power_cut_starts_no_staged_kubelet(cluster: &mut SharedCluster) {
     assert_contains(&lab::on("h1", KUBELET_VERSION), &lab::kubernetes_before_upgrade());
 }
 
-fn snapshot_is_copied_off_its_host(cluster: &mut SharedCluster) {
-    let newest = |host: &String| lab::on(host, "ls /var/backups/etcd/before-change-* | tail -n 1");
-    let host = cluster.hosts().into_iter().max_by_key(newest).unwrap();
-    let commands = cluster.reader.code_of(KEEP_SNAPSHOT).replace("10.77.0.11", &host);
-    assert_contains(&cluster.reader.run(&commands), newest(&host).trim());
+fn snapshot_is_on_the_operators_computer(cluster: &mut SharedCluster) {
+    assert_contains(&cluster.reader.follow(FIND_SNAPSHOT), "/before-upgrade-");
     judge::kubectl("create configmap after-the-snapshot");
 }
 
@@ -235,7 +232,7 @@ fn upgrade_survives_faults_is_rolled_back_and_runs_as_documented() {
             ("missing image", missing_image_stops_nothing),
             ("removed gate", removed_gate_stops_nothing),
             ("power cut", power_cut_starts_no_staged_kubelet),
-            ("snapshot", snapshot_is_copied_off_its_host),
+            ("snapshot", snapshot_is_on_the_operators_computer),
             ("kill", resumed_apply_is_killed),
             ("lost machine", machine_is_lost_after_the_first_node_and_replaced),
             ("budget", budget_delays_the_rest_of_the_upgrade),

@@ -10,7 +10,7 @@ module "etcd" {
   host_user     = "root"
   members       = local.machines
   etcd_version  = "3.6.17"
-  snapshots     = { schedule = "daily", keep = 7 } # add `s3` or `copy` to keep them off the hosts
+  snapshots     = { schedule = "daily", keep = 7 } # add `s3` to upload them to a bucket
   data_dir      = "/var/lib/quorate-etcd"          # `kubeadm reset` empties /var/lib/etcd
   unit_settings = { CPUWeight = 10000, IOWeight = 10000, OOMScoreAdjust = -999 }
 }
