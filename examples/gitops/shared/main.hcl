@@ -22,7 +22,7 @@ module "etcd" {
   # Discards history after 8 hours. Remove this flag if Kubernetes uses the clusters.
   extra_args = merge({ auto-compaction-retention = "8h" }, var.extra_args)
 
-  # Daily snapshots on each host. Add `s3` or `copy` to store them off the hosts too.
+  # Daily snapshots on each host. Add `s3` to upload them to a bucket.
   snapshots = { schedule = "daily", keep = 7 }
 }
 
