@@ -173,6 +173,7 @@ mod tests {
         let mut gzip = GzBuilder::new().comment(manifest).write(Vec::new(), Compression::none());
         gzip.write_all(&content).unwrap();
         let gzip = gzip.finish().unwrap();
+        #[expect(deprecated, reason = "identities are X25519 keys")]
         let recipient = own.recipient.parse::<age::x25519::Recipient>().unwrap();
         let encrypt = |bytes: &[u8]| age::encrypt(&recipient, bytes).unwrap();
         let read = |object: &mut dyn Read, identity: &str| {

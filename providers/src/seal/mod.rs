@@ -6,6 +6,8 @@
 //! Teams can thus decrypt their secrets with a standard tool. A custom format would remove about a
 //! hundred crates, but lose that.
 
+#![expect(deprecated, reason = "stored states and backups are encrypted to X25519 keys")]
+
 use std::fmt;
 use std::io::{self, Read as _, Write as _};
 

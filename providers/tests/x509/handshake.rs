@@ -3,16 +3,21 @@
 use std::sync::Arc;
 
 use quorate_providers::tls::{Authority, Certificate, KeyAlgorithm, PrivateKey, Profile};
+use rustls::RootCertStore;
 use rustls::client::{ClientConfig, ClientConnection};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ServerConfig, ServerConnection, WebPkiClientVerifier};
-use rustls::{ConfigBuilder, RootCertStore};
 use time::OffsetDateTime;
 
 use crate::samples::{ca, leaf, member, request};
 
 type Pair = (Certificate, PrivateKey);
+
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(aws_lc_rs::default_provider())
+}
 
 fn roots(ca: &Authority) -> Arc<RootCertStore> {
     let mut roots = RootCertStore::empty();
@@ -28,16 +33,19 @@ fn identity((certificate, key): &Pair) -> (Vec<CertificateDer<'static>>, Private
 }
 
 fn client_config(trusted: &Authority, pair: &Pair) -> ClientConfig {
-    let builder: ConfigBuilder<ClientConfig, _> = ClientConfig::builder();
+    let builder = ClientConfig::builder_with_provider(provider());
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
     let (chain, key) = identity(pair);
     builder.with_root_certificates(roots(trusted)).with_client_auth_cert(chain, key).unwrap()
 }
 
 fn server_config(trusted: &Authority, pair: &Pair) -> ServerConfig {
-    let verifier = WebPkiClientVerifier::builder(roots(trusted)).build().unwrap();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots(trusted), provider());
+    let verifier = verifier.build().unwrap();
     let (chain, key) = identity(pair);
-    let builder = ServerConfig::builder().with_client_cert_verifier(verifier);
-    builder.with_single_cert(chain, key).unwrap()
+    let builder = ServerConfig::builder_with_provider(provider());
+    let builder = builder.with_safe_default_protocol_versions().unwrap();
+    builder.with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap()
 }
 
 fn handshake(

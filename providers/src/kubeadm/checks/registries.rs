@@ -32,7 +32,7 @@ impl RuntimeProxy {
         // Go, in which the runtimes are written, reads `*.example.org` like `.example.org`.
         let no_proxy = no_proxy.replace("*.", ".");
         RuntimeProxy {
-            matcher: Matcher::builder().https(url).no(&no_proxy).build(),
+            matcher: Matcher::builder().https(url).no(&no_proxy).build_lossy(),
             exceptions: no_proxy.split(',').map(str::to_owned).collect(),
             is_login_withheld,
         }
