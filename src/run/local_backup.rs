@@ -127,7 +127,7 @@ impl<'a> LocalBackups<'a> {
             };
             match saved {
                 Ok(path) => lines.extend(path.map(|path| {
-                    help!("The backup from before these changes is {}", path.display())
+                    help!("The backup from before these changes is {}", path.display().to_string())
                 })),
                 Err(cause) => {
                     return Err(Box::new(Outcome {

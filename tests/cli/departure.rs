@@ -98,7 +98,7 @@ fn backups_are_for_the_identity_of_the_state_whoever_plans() {
 
     let seal = "quorate {\nseal { identity = \"new.txt\" }\n}";
     fs::write(path(&workspace, "identity.hcl"), seal).unwrap();
-    let old = workspace.identity();
+    let old = path(&workspace, "../home/.config/quorate/identity.txt");
     succeeds(&workspace, &format!("quorate state reseal -auto-approve -from={}", old.display()));
     let plan = succeeds(&workspace, "QUORATE_IDENTITY=absent.txt quorate plan -offline");
     assert!(plan.contains(&new), "{plan}");

@@ -213,6 +213,11 @@ pub enum ClusterCondition {
 }
 
 impl ObservedCluster {
+    /// Returns the address of one of its member objects.
+    pub fn address_of(&self, member: &ObservedMember) -> Option<&InstanceAddr> {
+        self.members.iter().find(|(_, candidate)| *candidate == member).map(|(addr, _)| addr)
+    }
+
     /// Derives the condition of a cluster. If it runs, links each object to its listed member.
     pub(super) fn of(
         mut members: BTreeMap<InstanceAddr, ObservedMember>,

@@ -284,8 +284,7 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
         let comment = "Discards history after 8 hours. Remove this if Kubernetes uses the cluster.";
         add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
     }
-    let comment =
-        "Daily snapshots on each host. Add `s3` to upload them to a bucket.";
+    let comment = "Daily snapshots on each host. Add `s3` to upload them to a bucket.";
     add(comment, SNAPSHOTS);
     text
 }

@@ -63,10 +63,12 @@ pub(super) fn check(request: &PlanRequest<'_>, host: &Host) -> Result<(), Refusa
         "The data of {name} was on the file system at {path}, which is not mounted on {host}. \
          Nothing was changed."
     );
+    let addr =
+        request.cluster.zip(request.member).and_then(|(cluster, own)| cluster.address_of(own));
     let help = help!(
         "Mount it again, and add it to /etc/fstab so that it survives a reboot. If the disk is \
          permanently lost, mount a new one there, or rebuild the member without it{}",
-        rebuild_command(request.member.map(|member| &member.addr))
+        rebuild_command(addr)
     );
     Err(Refusal::of("data_dir", Diagnostic::error("Data mount is missing", detail).help(help)))
 }

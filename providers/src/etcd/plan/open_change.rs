@@ -173,14 +173,13 @@ impl MemberPlan<'_> {
              has these settings of that change:{}\nNothing was changed.",
             rows.concat()
         );
-        let object = cluster.members.iter().find(|(_, candidate)| *candidate == changing);
         let help = help!(
             "Apply those settings to finish that change, or revert it. Then make the new change. \
              Until then, you can also change flags, run `{}`, revert the configuration and run \
              `{}`, or, with quorum, remove {member} or replace it{}",
             Quorate::Apply.with(Argument::RenewOnly),
             Quorate::Restore,
-            rebuild_command(object.map(|(addr, _)| addr))
+            rebuild_command(cluster.address_of(changing))
         );
         let error = Diagnostic::error("Another change is unfinished", detail).help(help);
         error.next(NextStep::FinishChange { member, settings }).into()

@@ -401,8 +401,8 @@ async fn edits_to_coredns_are_saved_before_kubeadm_overwrites_them() {
     let edit =
         serde_json::json!({ "manager": "kubectl", "fieldsV1": { "f:spec": { "f:paused": {} } } });
     let coredns = serde_json::json!({ "metadata": { "generation": 2, "managedFields": [edit] } });
-    cluster.simulation.kubernetes(|api| {
-        api.objects.applied.insert("deployments/coredns".to_owned(), coredns);
+    cluster.simulation.objects(|objects| {
+        objects.applied.insert("deployments/coredns".to_owned(), coredns);
     });
     let steps = cluster.bench.apply(&at(NEW)).await.steps;
     let position = |text: &str| steps.iter().position(|step| step.contains(text));
