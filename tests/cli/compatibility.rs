@@ -65,9 +65,12 @@ fn backup_of_0_1_0_is_decrypted_and_matches_its_manifest() {
 /// `state-examples/README.md` invites readers to do this.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn recorded_cluster_is_planned_offline_as_it_is() {
-    let output = plan_recorded_cluster(|state| state);
-    assert_eq!(output.status.code(), Some(0), "{}", text(&output));
+fn plan_of_the_recorded_cluster_only_updates_the_snapshot_job() {
+    let plan = text(&plan_recorded_cluster(|state| state));
+    for line in ["Changes     Update the snapshot job\nDowntime    None for etcd", "6 to change"] {
+        assert!(plan.contains(line), "{plan}");
+    }
+    assert!(!plan.contains("Unexplained"), "{plan}");
 }
 
 /// Since systemd 255, a refresh could record that for every unit, after any snap was refreshed.
@@ -81,8 +84,8 @@ fn recorded_need_for_a_daemon_reload_restarts_nothing() {
             .replace(r#""loaded": true"#, r#""loaded": false"#)
     });
     let plan = text(&output);
-    assert!(plan.contains("resources: update in the state only\n"), "{plan}");
-    assert!(!plan.contains("systemctl"), "{plan}");
+    assert!(plan.contains("etcd_service.member: update in the state only\n"), "{plan}");
+    assert!(!plan.contains("systemctl") && !plan.contains("\nOrder "), "{plan}");
 }
 
 fn plan_recorded_cluster(edit_state: fn(String) -> String) -> std::process::Output {

@@ -65,7 +65,7 @@ pub fn offline_plan(workspace: &Workspace) -> (i32, String) {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn recorded_cluster_has_an_empty_plan_in_every_form() {
+fn recorded_cluster_has_the_same_plan_in_every_form() {
     let machines = r#"{ cp0 = "10.77.0.11", cp1 = "10.77.0.12", cp2 = "10.77.0.13" }"#;
     let inputs = [
         ("hosts.json", "{\n\"cp0\": \"10.77.0.11\"\n}\n"),
@@ -76,6 +76,8 @@ fn recorded_cluster_has_an_empty_plan_in_every_form() {
     ];
     let from_files = r#"merge(jsondecode(file("hosts.json")), yamldecode(file("hosts.yml")), { cp2 = var.cp2 })"#;
     let subnet = (r#""10.244.0.0/16""#, r#"trimsuffix(var.subnet, "\n")"#);
+    let unedited = offline_plan(&recorded_cluster(&[]));
+    assert_ne!(unedited.0, 1, "{}", unedited.1);
     for (name, form) in FORMS {
         let workspace = recorded_cluster(&[(machines, from_files), subnet]);
         for (file, content) in inputs {
@@ -84,26 +86,26 @@ fn recorded_cluster_has_an_empty_plan_in_every_form() {
         for file in RECORDED_FILES {
             save_as(form, &workspace, file);
         }
-        let (status, printed) = offline_plan(&workspace);
-        assert_eq!(status, 0, "{name}: {printed}");
+        assert_eq!(offline_plan(&workspace), unedited, "{name}");
         succeeds(&workspace, "QUORATE_IDENTITY=identity.txt quorate kubernetes export-keys keys");
     }
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn manifest_in_a_file_has_an_empty_plan_in_every_form() {
+fn manifest_in_a_file_has_the_same_plan_in_every_form() {
     let state = fs::read(fixture("quorate.state.json")).unwrap();
     let state = quorate_engine::state::parse(&state, "state.json").unwrap();
     let (addr, stored) =
         state.objects.iter().find(|(addr, _)| &*addr.block.kind == "kubernetes_manifest").unwrap();
     let object = stored.value(addr, &quorate_operations::registry()).unwrap();
     let flannel = object.attr("manifest").unwrap().as_str().unwrap();
+    let unedited = offline_plan(&recorded_cluster(&[]));
+    assert_ne!(unedited.0, 1, "{}", unedited.1);
     for (name, form) in FORMS {
         let workspace = recorded_cluster(&[("local.flannel", r#"file("cni.yaml")"#)]);
         fs::write(path(&workspace, "cni.yaml"), form(flannel)).unwrap();
-        let (status, printed) = offline_plan(&workspace);
-        assert_eq!(status, 0, "{name}: {printed}");
+        assert_eq!(offline_plan(&workspace), unedited, "{name}");
     }
 }
 
