@@ -73,6 +73,15 @@ pub(super) fn check(request: &PlanRequest<'_>, host: &Host) -> Result<(), Refusa
     Err(Refusal::of("data_dir", Diagnostic::error("Data mount is missing", detail).help(help)))
 }
 
+/// Plans the file system that the refresh has found. Only that of a new member is unknown.
+pub(crate) fn keep(request: &PlanRequest<'_>, planned: &mut Planned) {
+    planned.after = attrs::with(&planned.after, [Lifecycle::is_unmounted(None)]);
+    if let Some(prior) = request.prior {
+        let recorded = Lifecycle::data_mount(Lifecycle::of(prior).data_mount());
+        planned.after = attrs::with(&planned.after, [recorded]);
+    }
+}
+
 /// Makes the last wait of a new member also ask for its file system. The next refresh would be too
 /// late, because the first reboot may come before it.
 pub(super) fn ask_during_creation(request: &PlanRequest<'_>, host: &Host, planned: &mut Planned) {
@@ -97,9 +106,8 @@ pub(crate) fn without_own_reply<'r>(step: &Step, replies: &'r [Reply]) -> &'r [R
 
 /// Completes a member with the reply that [`ask_during_creation`] has asked for.
 pub(crate) fn finish(after: &Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-    let after = attrs::with(after, [Lifecycle::is_unmounted(None)]);
-    if !attrs::any_unknown(&after, &[Names::<Lifecycle>::data_mount]) {
-        return after;
+    if !attrs::any_unknown(after, &[Names::<Lifecycle>::data_mount]) {
+        return after.clone();
     }
     let mut mount = None;
     for (step, replies) in steps.iter().zip(replies) {
@@ -110,5 +118,5 @@ pub(crate) fn finish(after: &Value, steps: &[Step], replies: &[Vec<Reply>]) -> V
             }
         }
     }
-    attrs::with(&after, [Lifecycle::data_mount(mount)])
+    attrs::with(after, [Lifecycle::data_mount(mount)])
 }

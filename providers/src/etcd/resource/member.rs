@@ -267,11 +267,14 @@ impl<R: Runner> Resource for MemberType<R> {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
-        if files::is_on_directory_host(request.proposed) {
-            return files_only::plan(&self.runner, &self.schema, request);
-        }
-        let runner = self.runner_of(request.proposed);
-        plan::plan(runner, &self.schema, request, request.cluster_of_member()?)
+        let mut planned = if files::is_on_directory_host(request.proposed) {
+            files_only::plan(&self.runner, &self.schema, request)?
+        } else {
+            let runner = self.runner_of(request.proposed);
+            plan::plan(runner, &self.schema, request, request.cluster_of_member()?)?
+        };
+        data_mount::keep(request, &mut planned);
+        Ok(planned)
     }
 
     fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
