@@ -4,6 +4,7 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
 use quorate_operations::backup::archive;
@@ -76,10 +77,9 @@ fn backup_of_0_1_0_is_read_as_a_local_file() {
         assert!(shown.contains("configmaps"), "{shown}");
     }
     succeeds(&workspace, &format!("{AS_RECORDED} quorate snapshot diff {RECORDED} renamed.db"));
-    let export = format!("quorate snapshot export {RECORDED} -prefix=/registry/namespaces/");
-    succeeds(&workspace, &format!("{AS_RECORDED} {export}"));
-    let exported = fs::read_to_string(path(&workspace, "keys.export.txt")).unwrap();
-    assert!(exported.contains("/registry/namespaces/kube-system"), "{exported}");
+    let export = format!("quorate snapshot export {RECORDED} -namespace=kube-system");
+    let exported = succeeds(&workspace, &format!("{AS_RECORDED} {export}"));
+    assert!(exported.contains("kube-system"), "{exported}");
 
     for command in ["snapshot show", "snapshot verify", "restore"] {
         let why = refused(&workspace, &format!("quorate {command} {RECORDED}"), 1);
@@ -133,7 +133,7 @@ fn set_everywhere(json: &mut Json, name: &str, value: &Json) {
     }
 }
 
-/// The machines are gone, which an empty PATH imitates: no `ssh` can run.
+/// The machines are gone, which an `ssh` imitates that reaches nothing.
 #[test]
 fn latest_of_kubernetes_has_objects_even_if_a_restore_has_superseded_its_cluster() {
     let workspace = applied("");
@@ -142,7 +142,12 @@ fn latest_of_kubernetes_has_objects_even_if_a_restore_has_superseded_its_cluster
     state["clusters"][0]["superseded"] = json!(["aa"]);
     fs::write(path(&workspace, STATE), state.to_string()).unwrap();
     fs::copy(fixture("identity.txt"), path(&workspace, "identity.txt")).unwrap();
-    let show = format!("PATH=/nonexistent {AS_RECORDED} quorate snapshot show latest");
+    let ssh = path(&workspace, "ssh");
+    fs::write(&ssh, "#!/bin/sh\necho 'ssh: connect to host: No route to host' >&2\nexit 255\n")
+        .unwrap();
+    fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
+    let directory = path(&workspace, "").display().to_string();
+    let show = format!("PATH={directory} {AS_RECORDED} quorate snapshot show latest");
 
     keep(&workspace, RECORDED_ID, 2021, &local_archive(&identity(&workspace, "identity.txt")));
     let why = refused(&workspace, &show, 1);

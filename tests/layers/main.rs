@@ -19,9 +19,9 @@ fn engine_stages_import_only_earlier_ones() {
 
 #[test]
 fn providers_import_only_lower_layers() {
-    let layers = "advice builtin_block lint release_catalog rules seal state_recipients tables units attrs \
-                  import_id backend tls kube_formats etcd_api host modules kubelet pki kubeadm \
-                  etcd downloads service_clients registry";
+    let layers = "advice builtin_block lint release_catalog rules seal tables units attrs \
+                  state_recipients import_id backend tls kube_formats etcd_api host modules \
+                  kubelet pki kubeadm etcd downloads service_clients registry";
     assert_layers("providers", &[], layers);
 }
 
