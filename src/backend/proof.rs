@@ -9,6 +9,20 @@ use super::holder;
 use super::store_errors::state_failed;
 use crate::process::context::{Context, Stop};
 
+/// Refuses a remote backend without a lock. Two runs that each keep a quorum could together stop it.
+pub fn require_lock(backend: &dyn Backend) -> Result<(), Diagnostic> {
+    if backend.has_lock_on_server() {
+        return Ok(());
+    }
+    let detail = format!(
+        "Nothing would keep two runs from changing the same hosts with the state at {}. Nothing \
+         was changed.",
+        backend.location()
+    );
+    Err(Diagnostic::error("Backend has no lock", detail)
+        .help("Set `lock_address` and `unlock_address`, or use the backend \"s3\"."))
+}
+
 /// Tests the writes that a run relies on. Credentials that can only read get a warning, because
 /// they suffice for an offline plan and for `status`.
 pub fn prove_writes(context: &mut Context, backend: &dyn Backend) -> Result<(), Stop> {

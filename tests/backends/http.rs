@@ -115,6 +115,23 @@ fn lifecycle_over_http() {
 
 #[test]
 #[ignore = "needs servers; tests/run-backends"]
+fn backend_without_a_lock_is_refused_unless_it_has_a_state() {
+    let gitlab = Gitlab::start();
+    let (locking, unlocked) = (gitlab.machine(1), gitlab.machine(1));
+    let main = fs::read_to_string(unlocked.file("main.hcl")).unwrap();
+    let lines = main.lines().filter(|line| !line.contains("lock_"));
+    fs::write(unlocked.file("main.hcl"), Vec::from_iter(lines).join("\n")).unwrap();
+    assert!(unlocked.fails("init").contains("Backend has no lock"));
+    assert_eq!(gitlab.stored("state"), "");
+
+    locking.succeeds("init");
+    locking.succeeds("apply -auto-approve");
+    unlocked.succeeds("init");
+    unlocked.succeeds("plan -detailed-exitcode");
+}
+
+#[test]
+#[ignore = "needs servers; tests/run-backends"]
 fn next_command_recovers_from_an_interrupted_write() {
     let gitlab = Gitlab::start();
     let machine = gitlab.machine(2);

@@ -15,7 +15,7 @@ use super::configuration::EtcdArgs;
 use super::kubernetes::KubernetesArgs;
 use super::machine::MemberArg;
 use crate::args::switch;
-use crate::backend::proof::prove_writes;
+use crate::backend::proof::{prove_writes, require_lock};
 use crate::backend::store_errors::state_failed;
 use crate::backend::{SavedBackend, audit, configured_settings, connect, lock, setting_text};
 use crate::keys::{local_key, signing};
@@ -81,10 +81,12 @@ pub fn init_backend(context: &mut Context, args: &InitArgs, config: &Config) -> 
     given.extend(assignments(context, kind, &args.backend_config)?);
     let settings = configured_settings(block, &given, &mut context.diagnostics)?;
     let backend = connect(&context.environment, &settings)?;
-    if backend.is_remote() {
-        read_own(&*backend)?;
-    }
+    let is_unused = backend.is_remote() && read_own(&*backend)?.is_none();
     if !old.is(&settings) {
+        // A backend that has a state stays usable, because a refusal would lock its owners out.
+        if is_unused {
+            require_lock(&*backend)?;
+        }
         prove_writes(context, &*backend)?;
         if !args.reconfigure {
             move_state(context, args, &old, backend.clone())?;

@@ -38,7 +38,17 @@ impl Team {
         let mut port = String::new();
         BufReader::new(server.stdout.take().unwrap()).read_line(&mut port).unwrap();
         let address = format!("http://127.0.0.1:{}/state", port.trim());
-        let backend = format!("quorate {{\nbackend \"http\" {{ address = {address:?} }}\n}}\n");
+        let backend = format!(
+            r#"quorate {{
+                 backend "http" {{
+                   address        = "{address}"
+                   lock_address   = "{address}/lock"
+                   unlock_address = "{address}/lock"
+                   lock_method    = "POST"
+                   unlock_method  = "DELETE"
+                 }}
+               }}"#
+        );
         fs::write(ada.work().join("backend.hcl"), backend).unwrap();
 
         let mut eve = Workspace::new();
