@@ -1,5 +1,5 @@
-# The settings of the CIS Kubernetes Benchmark that kubeadm lacks, and that break no workload.
-# Edit them or add your own, and apply.
+# Pod Security, and the settings of the CIS Kubernetes Benchmark that kubeadm lacks and that break no
+# workload. Edit them or add your own, and apply.
 locals {
   api_server = {
     extraArgs = {
@@ -11,10 +11,18 @@ locals {
       profiling           = false
       tls-cipher-suites   = join(",", local.cipher_suites)
 
+      admission-control-config-file = "/etc/kubernetes/admission/config.yaml"
+
       # Ends open watches at a restart. Otherwise they hold up the API server until it is killed.
       shutdown-watch-termination-grace-period = "5s"
     }
     extraVolumes = [
+      {
+        name      = "admission"
+        hostPath  = "/etc/kubernetes/admission"
+        mountPath = "/etc/kubernetes/admission"
+        readOnly  = true
+      },
       {
         name      = "audit"
         hostPath  = "/etc/kubernetes/audit"
@@ -33,7 +41,11 @@ locals {
   controller_manager = { extraArgs = { profiling = false, terminated-pod-gc-threshold = 1000 } }
   scheduler          = { extraArgs = { profiling = false } }
   kubelet            = { tlsCipherSuites = local.cipher_suites }
-  files              = { "/etc/kubernetes/audit/policy.yaml" = local.audit_policy }
+
+  files = {
+    "/etc/kubernetes/admission/config.yaml" = local.admission
+    "/etc/kubernetes/audit/policy.yaml"     = local.audit_policy
+  }
 
   cipher_suites = [
     "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256",
@@ -59,5 +71,19 @@ locals {
         verbs: [update]
         resources: [{ group: coordination.k8s.io, resources: [leases] }]
       - level: Metadata
+  EOT
+
+  # Refuses pods that could become root on their node, and so read the keys of the cluster. To allow
+  # them in a namespace, give it the label pod-security.kubernetes.io/enforce=privileged.
+  admission = <<-EOT
+    apiVersion: apiserver.config.k8s.io/v1
+    kind: AdmissionConfiguration
+    plugins:
+      - name: PodSecurity
+        configuration:
+          apiVersion: pod-security.admission.config.k8s.io/v1
+          kind: PodSecurityConfiguration
+          defaults: { enforce: baseline, warn: baseline }
+          exemptions: { namespaces: [kube-system] }
   EOT
 }

@@ -64,6 +64,23 @@ pub fn kubectl(words: &str) -> String {
     try_kubectl(words).unwrap_or_else(|error| panic!("kubectl {words}: {error}"))
 }
 
+/// Asserts that whoever may edit a namespace cannot mount a node's files, until it has the label
+/// that the docs show.
+pub fn assert_tenant_cannot_become_root() {
+    const VOLUME: &str = r#"{"spec":{"volumes":[{"name":"a","hostPath":{"path":"/etc"}}]}}"#;
+    let as_tenant = |words: &str| try_kubectl(&format!("-n tenant --as=tenant {words}"));
+    let start = || as_tenant(&format!("run a --image=a --dry-run=server --overrides='{VOLUME}'"));
+    let label = "label namespace tenant pod-security.kubernetes.io/enforce=privileged";
+    kubectl("create namespace tenant");
+    kubectl("-n tenant create rolebinding tenant --clusterrole=edit --user=tenant");
+    let is_refused = || start().is_err_and(|error| error.contains("violates PodSecurity"));
+    crate::kubernetes::until("Pod Security refuses the pod", is_refused);
+    assert!(as_tenant(label).unwrap_err().contains("forbidden"));
+    kubectl(label);
+    crate::kubernetes::until("the label allows the pod", || start().is_ok());
+    kubectl("delete namespace tenant");
+}
+
 /// Like [`kubectl`], but returns the error output of a failure.
 pub fn try_kubectl(words: &str) -> Result<String, String> {
     let script = format!("kubectl() {{ \"$0\" kubectl \"$@\"; }}; kubectl {words}");

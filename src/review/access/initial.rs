@@ -8,15 +8,18 @@ use quorate_providers::kubeadm::resource::manifest::KIND;
 use crate::review::creation::{cluster_fields, creates_kubernetes};
 use crate::review::settings::{Comparison, Setting, text};
 
-/// The files that `init` writes beside `main.hcl`. Each has one heredoc.
+/// The files that `init` writes beside `main.hcl`.
 const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");
 const CNI: &str = include_str!("../../../examples/three-machines/cni.hcl");
 
-/// The API server's mounts for the audit policy and the audit log, in Docker's notation.
-const AUDIT_VOLUMES: [&str; 2] = [
-    "/etc/kubernetes/audit:/etc/kubernetes/audit:ro",
-    "/var/log/kubernetes:/var/log/kubernetes:rw,DirectoryOrCreate",
+/// The API server's volumes, by name and in Docker's notation. The name counts, because a volume
+/// with that of one of kubeadm's would replace it.
+const VOLUMES: [(&str, &str); 3] = [
+    ("admission", "/etc/kubernetes/admission:/etc/kubernetes/admission:ro"),
+    ("audit", "/etc/kubernetes/audit:/etc/kubernetes/audit:ro"),
+    ("audit-log", "/var/log/kubernetes:/var/log/kubernetes:rw,DirectoryOrCreate"),
 ];
+const ADMISSION_CONFIG: &str = "/etc/kubernetes/admission/config.yaml";
 const AUDIT_POLICY: &str = "/etc/kubernetes/audit/policy.yaml";
 
 /// The kernel modules that every Kubernetes node needs.
@@ -39,13 +42,16 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
         ("host_kernel", "sysctls") => NODE_SYSCTLS.contains(&setting.key.as_str()) && value == "1",
         (_, "cluster_configuration") => match setting.key.split_once(".extraArgs.") {
             Some((_, flag)) => is_hardening_flag(flag, value),
-            // A volume with the name of one of kubeadm's would replace that.
             None => {
-                setting.key.starts_with("apiServer.extraVolumes.audit")
-                    && AUDIT_VOLUMES.contains(&value)
+                let volume = setting.key.strip_prefix("apiServer.extraVolumes.");
+                volume.is_some_and(|name| VOLUMES.contains(&(name, value)))
             }
         },
-        (_, "control_plane_files") => setting.key == AUDIT_POLICY && value == heredoc(HARDENING),
+        (_, "control_plane_files") => match setting.key.as_str() {
+            ADMISSION_CONFIG => value == heredoc(HARDENING, "admission"),
+            AUDIT_POLICY => value == heredoc(HARDENING, "audit_policy"),
+            _ => false,
+        },
         (_, "kubelet_configuration") => {
             setting.key == "tlsCipherSuites" && are_strong_cipher_suites(value)
         }
@@ -70,13 +76,14 @@ pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
     let cluster = own.find(|object| creates_kubernetes(object));
     let Some(cluster) = cluster.and_then(|object| object.change.after()) else { return false };
     let Some(subnet) = cluster_fields(cluster).remove("networking.podSubnet") else { return false };
-    let flannel = heredoc(CNI).replace("${local.pod_subnet}", &subnet);
+    let flannel = heredoc(CNI, "flannel").replace("${local.pod_subnet}", &subnet);
     manifest.change.after().and_then(|after| text(after, "manifest")) == Some(&flannel)
 }
 
-/// Returns the text of the only heredoc in one of those files.
-fn heredoc(hcl: &str) -> String {
-    let lines = hcl.lines().skip_while(|line| !line.ends_with("<<-EOT")).skip(1);
+/// Returns the text of a local in one of those files.
+fn heredoc(hcl: &str, local: &str) -> String {
+    let start = format!("{local} = <<-EOT");
+    let lines = hcl.lines().skip_while(|line| line.trim() != start).skip(1);
     let lines = lines.take_while(|line| line.trim() != "EOT");
     lines.map(|line| format!("{}\n", line.strip_prefix("    ").unwrap_or(line))).collect()
 }
@@ -89,7 +96,8 @@ fn is_hardening_flag(flag: &str, value: &str) -> bool {
         "audit-log-maxsize" => value == "100",
         "tls-cipher-suites" => are_strong_cipher_suites(value),
         "audit-log-path" => value.starts_with("/var/log/") && !value.contains(".."),
-        // Any other content of that file has a line of its own.
+        // Any other content of these files has a line of its own.
+        "admission-control-config-file" => value == ADMISSION_CONFIG,
         "audit-policy-file" => value == AUDIT_POLICY,
         _ => false,
     }

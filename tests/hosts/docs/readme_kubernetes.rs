@@ -25,6 +25,7 @@ fn is_created(cluster: &mut SharedCluster) {
     cluster.reader.assert_converged(&ORIGINAL);
     cluster.reader.run("quorate status -detailed-exitcode");
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
+    judge::assert_tenant_cannot_become_root();
 }
 
 /// First tries a containerd that prints its version, but does not start.

@@ -32,6 +32,7 @@ fn api_servers() -> [String; 3] {
 fn assert_works(cluster: &SharedCluster) {
     cluster.reader.assert_converged(&NODES);
     judge::assert_new_pod_works();
+    judge::assert_tenant_cannot_become_root();
 }
 
 fn computer_is_lost(cluster: &mut SharedCluster) {
