@@ -80,7 +80,8 @@ impl KubernetesSummary {
             let mut order = plan.disruptions.clone();
             order.retain(|turn| turn.cluster.as_ref() == Some(name));
             let condition = plan.control_planes.iter().find(|condition| condition.name == *name);
-            let changes = node_changes::changes(&own, comparisons, &order);
+            let is_postponed = plan.postponed.iter().any(|upgrade| upgrade.cluster == *name);
+            let changes = node_changes::changes(&own, comparisons, &order, is_postponed);
             if condition.is_none() && changes.is_empty() {
                 continue;
             }

@@ -52,6 +52,7 @@ pub fn changes(
     objects: &[&PlannedObject],
     comparisons: &[Comparison<'_>],
     order: &[Disruption],
+    is_upgrade_postponed: bool,
 ) -> Vec<Change> {
     let new_cluster = objects.iter().find(|object| creation::creates_kubernetes(object));
     if let Some(cluster) = new_cluster.and_then(|object| object.change.after()) {
@@ -62,7 +63,8 @@ pub fn changes(
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
     let upgrade = upgrade(order).or_else(|| release_switch(order));
     let existing = own.filter(|comparison| comparison.old().is_some());
-    let mut changes = settings(existing, upgrade.is_some());
+    // The state records a new version at once, although no node may get it from this plan.
+    let mut changes = settings(existing, upgrade.is_some() || is_upgrade_postponed);
     changes.extend(upgrade);
     changes.extend(notes(objects));
     changes.extend(membership(objects));
@@ -124,7 +126,7 @@ fn release_switch(order: &[Disruption]) -> Option<Described> {
 /// Describes the changed settings. The values of each appear once: here, or under `Access`.
 fn settings<'c>(
     comparisons: impl Iterator<Item = &'c Comparison<'c>>,
-    is_upgrade: bool,
+    omits_version: bool,
 ) -> Vec<Described> {
     let mut lines = BTreeSet::new();
     let mut under_access = BTreeSet::new();
@@ -136,7 +138,7 @@ fn settings<'c>(
         for setting in &comparison.settings {
             let is_version =
                 ["kubernetes_version", "emulating_version"].contains(&&*setting.attribute);
-            if is_upgrade && is_version {
+            if omits_version && is_version {
                 continue;
             }
             if is_routine(comparison, setting) {

@@ -111,6 +111,7 @@ impl Summary {
         if !held_back.is_empty() && plan.conditions.values().any(lacks_quorum) {
             held_back.push(REMOVAL_NEEDS_QUORUM.to_owned());
         }
+        held_back.extend(plan.postponed.iter().map(|upgrade| upgrade.reason.clone()));
         let comparisons = Comparison::all(plan);
         let OutsideEtcd { of_kubernetes, mut rest } = OutsideEtcd::of(plan, &modules);
         let mut kubernetes = KubernetesSummary::all(plan, &of_kubernetes, &comparisons);

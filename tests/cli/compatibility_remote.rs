@@ -30,8 +30,13 @@ fn copied(directory: &str) -> tempfile::TempDir {
 }
 
 fn offline_plan(directory: &Path) -> String {
+    succeeds(directory, &["plan", "-offline", "-out=saved"])
+}
+
+fn succeeds(directory: &Path, arguments: &[&str]) -> String {
     let output = Command::new("faketime")
-        .args(["2027-03-01", env!("CARGO_BIN_EXE_quorate"), "plan", "-offline"])
+        .args(["2027-03-01", env!("CARGO_BIN_EXE_quorate")])
+        .args(arguments)
         .current_dir(directory)
         .env_clear()
         .envs(std::env::var_os("PATH").map(|path| ("PATH", path)))
@@ -89,4 +94,21 @@ fn journal_of_a_killed_upgrade_of_0_1_0_is_replayed() {
     assert_eq!(state.history.last().unwrap().exit_status, None);
     let plan = offline_plan(directory.path());
     assert!(plan.contains("1.34.3"), "{plan}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn upgrade_that_waits_for_a_corrected_setting_is_held_back_in_the_json() {
+    let directory = copied(KILLED);
+    let path = directory.path().join("main.hcl");
+    let hcl = fs::read_to_string(&path).unwrap();
+    fs::write(&path, hcl.replace("failCgroupV1 = false", "failCgroupV1 = false, maxPods = 150"))
+        .unwrap();
+    let plan = offline_plan(directory.path());
+    let json = succeeds(directory.path(), &["show", "-json", "saved"]);
+    let json: Json = serde_json::from_str(&json).unwrap();
+    assert_eq!(json["complete"], false, "{plan}");
+    assert!(json["summary"]["held_back"].to_string().contains("upgrades no node"), "{plan}");
+    let changes = json["summary"]["kubernetes"][0]["changes"].to_string();
+    assert!(changes.contains("maxPods") && !changes.contains("1.34.3"), "{changes}");
 }

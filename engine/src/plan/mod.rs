@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::{Diagnostic, ErrorKind};
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
-use crate::provider::machines::Disruption;
+use crate::provider::machines::{Disruption, PostponedUpgrade};
 use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::scope::{Extent, PlanOptions};
@@ -422,6 +422,9 @@ pub struct Plan {
     /// What the plan does to nodes and container runtimes, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disruptions: Vec<Disruption>,
+    /// The declared upgrades that wait for a later plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub postponed: Vec<PostponedUpgrade>,
     /// The stages of the `rollouts` and the `disruptions` together, in the order of the schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timeline: Vec<TimelineEntry>,
@@ -515,6 +518,11 @@ pub struct Secrets {
 }
 
 impl Plan {
+    /// Returns true if nothing that the configuration declares is left to a later plan.
+    pub fn is_complete(&self) -> bool {
+        self.options.extent == Extent::All && self.unreached.is_empty() && self.postponed.is_empty()
+    }
+
     /// Returns the number of jobs. A replacement that is split into destroy and create has two.
     pub fn job_count(&self) -> usize {
         let changes = self.objects.iter().filter(|object| object.change.action() != Action::NoOp);

@@ -95,6 +95,8 @@ pub struct ScheduledObject<'a> {
     pub is_planned: bool,
     /// True if the plan imports the object, so that the state does not have it yet.
     pub is_imported: bool,
+    /// True if the change continues one that an earlier run has left unfinished.
+    pub is_resumed: bool,
 }
 
 impl<'a> ScheduledObject<'a> {
@@ -111,6 +113,7 @@ impl<'a> ScheduledObject<'a> {
             depends_on: Vec::new(),
             is_planned: false,
             is_imported: false,
+            is_resumed: false,
         }
     }
 

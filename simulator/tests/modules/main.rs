@@ -302,6 +302,8 @@ struct Planned {
     remaining: Vec<Diagnostic>,
     /// The unreachable hosts, and what the plan skips for them.
     unreached: Vec<UnreachableHost>,
+    /// True if nothing that is declared waits for a later plan.
+    is_complete: bool,
 }
 
 impl Planned {
@@ -328,6 +330,7 @@ impl Planned {
             remaining: Vec::new(),
             safeguards: planning.plan.safeguards.clone(),
             unreached: planning.plan.unreached.clone(),
+            is_complete: planning.plan.is_complete(),
         }
     }
 }

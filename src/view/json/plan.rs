@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use quorate_engine::plan::{Plan, PlannedObject, UnreachableHost};
 use quorate_engine::provider::Registry;
-use quorate_engine::scope::Extent;
 use quorate_engine::value::{Text, Value};
 use serde_json::{Map, Value as Json, json};
 
@@ -39,7 +38,7 @@ pub fn document(
         "applyable": !plan.is_no_op(),
         // Tools reject a plan without this key. The configuration itself is in the repository.
         "configuration": { "root_module": {} },
-        "complete": plan.options.extent == Extent::All && plan.unreached.is_empty(),
+        "complete": plan.is_complete(),
         "errored": false,
         "format_version": "1.2",
         "planned_values": { "root_module": root_module(planned) },

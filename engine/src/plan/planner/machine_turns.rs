@@ -25,6 +25,7 @@ impl Planner<'_> {
         for (job, protection) in std::mem::take(&mut rollout.protections) {
             self.add_protection(job, protection);
         }
+        self.plan.postponed.append(&mut rollout.postponed);
         self.plan.warnings.append(&mut rollout.warnings);
         for error in rollout.errors.drain(..) {
             diagnostics.push(error);

@@ -158,6 +158,7 @@ impl<'a> ScheduledObject<'a> {
             member_changes: change.member_changes(),
             is_planned: true,
             is_imported: object.importing.is_some(),
+            is_resumed: object.is_resumed,
             ..Self::unchanged(&object.addr, change.before())
         }
     }

@@ -8,6 +8,7 @@ mod disruption;
 
 use std::collections::BTreeSet;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::host_checks::StoredObjects;
@@ -111,10 +112,21 @@ pub struct MachineRollout {
     pub node_names: NodeNames,
     /// What the protections depend on, if anything. It is opaque to the engine.
     pub survey_request: Option<Json>,
+    /// The declared upgrades that the plan leaves to a later one.
+    pub postponed: Vec<PostponedUpgrade>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
     /// The changes that no order and no protection can make safe. They refuse the plan.
     pub errors: Vec<Diagnostic>,
+}
+
+/// An upgrade that the configuration declares, and that a plan leaves out for some or all nodes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PostponedUpgrade {
+    /// The name of the Kubernetes cluster.
+    pub cluster: String,
+    /// Which nodes wait and why, as a sentence.
+    pub reason: String,
 }
 
 /// The names that a plan gives to nodes or takes from them, each as the address of its record among

@@ -156,6 +156,7 @@ fn with_plan<T>(
         ScheduledObject {
             is_planned: true,
             is_imported: false,
+            is_resumed: false,
             addr: &object.addr,
             before: object.before.as_ref(),
             after: object.after.as_ref(),

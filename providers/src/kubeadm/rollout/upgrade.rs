@@ -14,7 +14,9 @@ use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::Refusal;
-use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange, Protection};
+use quorate_engine::provider::machines::{
+    MachineAction, MachineTurn, ObjectChange, PostponedUpgrade, Protection,
+};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
@@ -121,7 +123,7 @@ impl<'a> RolloutPlanner<'a> {
         let Some(rollout) = self.cluster_of(cluster) else { return };
         let mut nodes = match self.running_nodes(cluster, configured) {
             Ok(nodes) => nodes,
-            Err(why) => return self.result.warnings.push(postponed(&why)),
+            Err(why) => return self.postpone(rollout, postponed(&why)),
         };
         if !nodes.iter().any(|node| node.needs_upgrade() && node.job.is_some()) {
             return;
@@ -129,9 +131,9 @@ impl<'a> RolloutPlanner<'a> {
         if let Some(why) =
             self.missing_node(configured, &nodes).or_else(|| self.other_work(cluster))
         {
-            return self.result.warnings.push(postponed(&why));
+            return self.postpone(rollout, postponed(&why));
         }
-        self.defer_workers_under_repair(&mut nodes);
+        self.defer_workers_under_repair(rollout, &mut nodes);
         let advice = advice(&nodes);
         let has_begun = nodes.iter().any(|node| node.upgrade.versions.has_begun(&node.upgrade.to));
         nodes.retain(UpgradingNode::needs_upgrade);
@@ -161,6 +163,14 @@ impl<'a> RolloutPlanner<'a> {
         // The last protection of a job is the outermost.
         let protection = Protection { before, advice: Some(advice), ..Protection::default() };
         self.result.protections.push((first_job, protection));
+    }
+
+    /// Records that nodes keep their version, for the reason that the `warning` gives. A plan that
+    /// looked complete would leave the irreversible upgrade to the next unrelated apply.
+    fn postpone(&mut self, rollout: &KubernetesRollout, warning: Diagnostic) {
+        let cluster = rollout.cluster.name.clone();
+        self.result.postponed.push(PostponedUpgrade { cluster, reason: warning.detail.clone() });
+        self.result.warnings.push(warning);
     }
 
     /// Returns the nodes that kubeadm has set up, if they declare a version.
@@ -204,7 +214,11 @@ impl<'a> RolloutPlanner<'a> {
     }
 
     /// Leaves out the workers that this plan repairs, with steps for the version that they have.
-    fn defer_workers_under_repair(&mut self, nodes: &mut Vec<UpgradingNode<'_>>) {
+    fn defer_workers_under_repair(
+        &mut self,
+        rollout: &KubernetesRollout,
+        nodes: &mut Vec<UpgradingNode<'_>>,
+    ) {
         let is_repaired = |node: &mut UpgradingNode<'_>| {
             let mut own = self.plan.objects.iter().filter(|object| {
                 kind(object).starts_with("kubeadm_")
@@ -215,7 +229,7 @@ impl<'a> RolloutPlanner<'a> {
         let deferred: Vec<_> = nodes.extract_if(.., is_repaired).collect();
         if !deferred.is_empty() {
             let names: Vec<&str> = deferred.iter().map(|node| node.machine.name.as_str()).collect();
-            self.result.warnings.push(repaired_first(&names.join(", ")));
+            self.postpone(rollout, repaired_first(&names.join(", ")));
         }
     }
 

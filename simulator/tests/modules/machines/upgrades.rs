@@ -217,6 +217,35 @@ async fn old_version_can_be_set_again_until_a_node_has_finished() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn new_upgrade_with_an_edit_of_the_nodes_is_refused_and_works_in_two_applies() {
+    let keys = r#"encryption_keys = ["key1"]"#;
+    let taint = r#"node_registration = { worker1 = { taints = ["a=b:NoSchedule"] } }"#;
+    for (edited, change) in [
+        (format!("{keys}\nkubelet_configuration = {{ maxPods = 150 }}"), "settings of worker0"),
+        (r#"encryption_keys = ["key1", "key2"]"#.to_owned(), "settings of cp0"),
+        (format!("{keys}\n{taint}"), "taints of worker1"),
+    ] {
+        let cluster = Cluster::before_upgrade().await;
+        let edited_at = |version| at(version).replace(keys, &edited);
+        let advice = format!("First apply these changes with `kubernetes_version = \"{OLD}\"`");
+        assert_fails(cluster.apply(&edited_at(NEW)).await, &["Cannot combine", change, &advice]);
+        cluster.apply(&edited_at(OLD)).await.unwrap();
+        assert!(cluster.bench.plan(&edited_at(NEW)).await.is_complete, "{edited}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn renewal_is_not_refused_for_a_new_upgrade_but_holds_it_back() {
+    let cluster = Cluster::before_upgrade().await;
+    let now = cluster.bench.env.now;
+    cluster.host("cp0").world().put_certificate("/etc/kubernetes/admin.conf", now - 9..now + 9000);
+    assert!(!cluster.bench.apply(&at(NEW)).await.is_complete);
+    assert_eq!(cluster.runs_of("cp0", "certs renew"), 1);
+    assert_eq!(cluster.runs_of("cp0", KUBEADM_UPGRADE), 0);
+    cluster.reach(NEW, &at(NEW), &NODES).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn corrected_settings_come_first() {
     let cluster = Cluster::failed_at("cp1", "kube-apiserver").await;
     let corrected = at(NEW).replace(r#"v = "2""#, r#"v = "3""#);

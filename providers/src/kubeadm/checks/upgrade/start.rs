@@ -7,7 +7,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
-use quorate_engine::world::ReleaseSwitch;
+use quorate_engine::world::{Op, ReleaseSwitch};
 
 use crate::attrs;
 use crate::kube_formats::version::KubernetesVersion;
@@ -17,6 +17,7 @@ use crate::kubeadm::resource::join::is_worker;
 use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::resource::node_config::version_checks::{self, parse};
 use crate::kubeadm::resource::node_config::versions::{NodeVersions, UpgradeGoal};
+use crate::kubeadm::spec::declared::Declared;
 
 type Object<'p> = &'p ScheduledObject<'p>;
 
@@ -64,16 +65,18 @@ impl<'p> UpgradeStart<'p> {
             .node_changes()
             .into_iter()
             .partition(|(join, _)| join.before.is_none() && join.after.is_some_and(is_worker));
-        let is_only_workers = of_others.is_empty() && etcd_changes.is_empty();
+        let mut other_changes = self.edits_of_nodes();
+        other_changes.extend(etcd_changes);
+        let is_only_workers = of_others.is_empty() && other_changes.is_empty();
         let first_worker = of_workers.first().map(|(join, _)| join.addr.to_string());
         let of_nodes = of_others.into_iter().chain(of_workers).map(|(_, change)| change);
-        self.check_alone(of_nodes.chain(etcd_changes).collect()).map_err(
-            |error| match first_worker {
+        self.check_alone(of_nodes.chain(other_changes).collect()).map_err(|error| {
+            match first_worker {
                 // With its address, a worker that joins again is left out, and the upgrade starts.
                 Some(address) if is_only_workers => error.about(address),
                 _ => error,
-            },
-        )?;
+            }
+        })?;
         self.check_control_plane_is_covered()?;
         self.check_skew()
     }
@@ -109,6 +112,28 @@ impl<'p> UpgradeStart<'p> {
             changes.push((*join, format!("{verb} the node {}", node_name(join))));
         }
         changes
+    }
+
+    /// Describes the edits to the configuration that would change nodes that stay. A repair or a
+    /// renewal is no edit: it must not be refused, so it runs and postpones the upgrade.
+    fn edits_of_nodes(&self) -> Vec<String> {
+        let mut edits = Vec::new();
+        // An apply has already failed at this upgrade, so the edit may be the correction.
+        if self.objects.iter().any(|object| object.addr == self.cluster && object.is_resumed) {
+            return edits;
+        }
+        for object in self.objects.iter().filter(|object| changes_host(object)) {
+            let Some((before, after)) = object.before.zip(object.after) else { continue };
+            let edited = match object.kind() {
+                "kubeadm_node" if Declared::of(before).ok() != Declared::of(after).ok() => {
+                    "settings"
+                }
+                "kubeadm_join" if !attrs::same(before, after, &["taints"]) => "taints",
+                _ => continue,
+            };
+            edits.push(format!("change the {edited} of {}", node_name(object)));
+        }
+        edits
     }
 
     /// A node that is left out may be down, and would keep the cluster half upgraded.
@@ -253,6 +278,10 @@ fn declared_version(cluster: &ScheduledObject<'_>) -> Option<KubernetesVersion> 
 
 fn sets_up(object: &ScheduledObject<'_>) -> bool {
     object.steps().any(|(_, step)| sets_up_node(step))
+}
+
+fn changes_host(object: &ScheduledObject<'_>) -> bool {
+    object.steps().any(|(_, step)| !matches!(step.op, Op::Await { .. }))
 }
 
 fn node_versions(object: &ScheduledObject<'_>) -> Option<NodeVersions> {
