@@ -77,9 +77,10 @@ fn backup_of_0_1_0_is_read_as_a_local_file() {
         assert!(shown.contains("configmaps"), "{shown}");
     }
     succeeds(&workspace, &format!("{AS_RECORDED} quorate snapshot diff {RECORDED} renamed.db"));
-    let export = format!("quorate snapshot export {RECORDED} -namespace=kube-system");
-    let exported = succeeds(&workspace, &format!("{AS_RECORDED} {export}"));
-    assert!(exported.contains("kube-system"), "{exported}");
+    // Only the decrypted content shows what kind of keys the prefix has.
+    let export = format!("quorate snapshot export {RECORDED} -prefix=/registry/namespaces/");
+    let why = refused(&workspace, &format!("{AS_RECORDED} {export}"), 1);
+    assert!(why.contains("has only Kubernetes"), "{why}");
 
     for command in ["snapshot show", "snapshot verify", "restore"] {
         let why = refused(&workspace, &format!("quorate {command} {RECORDED}"), 1);

@@ -84,7 +84,7 @@ fn recorded_need_for_a_daemon_reload_restarts_nothing() {
             .replace(r#""loaded": true"#, r#""loaded": false"#)
     });
     let plan = text(&output);
-    assert!(plan.contains("etcd_service.member: update in the state only\n"), "{plan}");
+    assert!(plan.contains("\nPlan: ") && !plan.contains("etcd_service.member: "), "{plan}");
     assert!(!plan.contains("systemctl") && !plan.contains("\nOrder "), "{plan}");
 }
 

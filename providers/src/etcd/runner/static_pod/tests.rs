@@ -44,12 +44,13 @@ fn directory(entries: u64) -> Reply {
 }
 
 fn created() -> Value {
-    make(&EtcdStaticPod::default(), &config(), None).after
+    let planned = make(&EtcdStaticPod::default(), &config(), None).after;
+    but(&planned, [Lifecycle::data_mount(None)])
 }
 
-/// Appends the replies that no mount is missing.
+/// Appends the replies that the data is on the root file system, and that no mount is missing.
 fn with_mounts<const N: usize>(replies: [Reply; N]) -> Vec<Reply> {
-    replies.into_iter().chain([Reply::Absent, Reply::Absent]).collect()
+    replies.into_iter().chain([Reply::Absent, Reply::Absent, Reply::Absent]).collect()
 }
 
 fn seen(object: &Value, manifest: Reply, data: Reply) -> Value {

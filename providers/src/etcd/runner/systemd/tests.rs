@@ -165,6 +165,7 @@ fn refuses_to_replace_an_unmanaged_running_etcd() {
         Reply::Unit(unit),
         Reply::Absent,
         Reply::Absent,
+        Reply::Absent,
     ];
     let Seen::Present(found) = resource.seen(&proposed, &replies) else {
         panic!("expected the member to be present")
