@@ -140,7 +140,7 @@ async fn mistakes_are_refused_before_any_host_changes() {
     let twice = hcl.replace("cni = local.flannel", "cni = local.flannel, copy = local.flannel");
     let with_user = "workers = { w0 = \"root@10.0.0.9\" }\nencryption_keys";
     for (hcl, expected) in [
-        (with_object(&["cp0"], "Secret"), "Secret a would be in plaintext"),
+        (with_object(&["cp0"], "Secret, data: {a: eA==}"), "Secret a would be in plaintext"),
         (hcl.replace("kind: Namespace", "kind: [Namespace"), "of the manifest is:"),
         (hcl.replace("local.flannel }", r##""# Set a port." }"##), "first one is: Set a port."),
         (twice, "cni and copy both have Namespace kube-flannel"),

@@ -29,6 +29,8 @@ pub(crate) struct UpgradeStart<'p> {
     pub from: Origin,
     /// The declared version.
     pub to: KubernetesVersion,
+    /// True if the upgrade begins with a soak period.
+    is_soak: bool,
     /// The objects of the cluster's module.
     objects: Vec<Object<'p>>,
 }
@@ -55,7 +57,8 @@ impl<'p> UpgradeStart<'p> {
         objects.retain(|object| object.addr.module == cluster.addr.module);
         let nodes: Vec<_> = objects.iter().copied().filter_map(node_versions).collect();
         let from = version_before_start(nodes.iter(), goal)?;
-        Some(UpgradeStart { cluster: cluster.addr, from, to: goal.release(), objects })
+        let is_soak = matches!(goal, UpgradeGoal::Soak(_));
+        Some(UpgradeStart { cluster: cluster.addr, from, to: goal.release(), is_soak, objects })
     }
 
     /// Refuses the start if a node is not fit for it, or if the plan changes the nodes or has
@@ -118,6 +121,10 @@ impl<'p> UpgradeStart<'p> {
     /// renewal is no edit: it must not be refused, so it runs and postpones the upgrade.
     fn edits_of_nodes(&self) -> Vec<String> {
         let mut edits = Vec::new();
+        // A soak period starts in the same restart as new settings, and one revert undoes both.
+        if self.is_soak {
+            return edits;
+        }
         // An apply has already failed at this upgrade, so the edit may be the correction.
         if self.objects.iter().any(|object| object.addr == self.cluster && object.is_resumed) {
             return edits;
