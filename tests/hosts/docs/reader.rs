@@ -263,8 +263,9 @@ pub fn script(name: &str, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Asserts that `output` contains `text`.
+/// Asserts that `output` contains `text`, wherever its sentences are wrapped.
 #[track_caller]
 pub fn assert_contains(output: &str, text: &str) {
-    assert!(output.contains(text), "{text:?} is not in:\n{output}");
+    let is_contained = output.contains(text) || output.replace('\n', " ").contains(text);
+    assert!(is_contained, "{text:?} is not in:\n{output}");
 }
