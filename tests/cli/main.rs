@@ -26,6 +26,7 @@ mod identity;
 mod import_certificate;
 mod input_values;
 mod kubernetes_releases;
+mod limits;
 mod lost_state;
 mod offline;
 mod releases;

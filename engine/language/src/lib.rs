@@ -23,6 +23,7 @@ pub mod digest;
 pub mod eval;
 pub mod functions;
 pub mod graph;
+mod json;
 pub mod payload;
 pub mod readable;
 pub mod source;

@@ -19,6 +19,7 @@ mod locations;
 mod reuse;
 mod scope;
 mod tables;
+mod totals;
 pub mod validate;
 mod value_budget;
 mod variable;
@@ -28,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::addr::{InstanceAddr, ModulePath};
-use crate::config::{Block, Config};
+use crate::config::{Block, Config, Repetition};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::context::Files;
 use crate::diag::{Diagnostic, Diagnostics, Reported, Severity};
@@ -37,6 +38,8 @@ use crate::provider::Registry;
 use crate::source::Span;
 use crate::value::{Text, Type, UnknownCause, Value};
 use reuse::{Comparison, EarlierResults};
+use tables::Expansion;
+use totals::{Exceeded, Totals};
 use value_budget::{Refusal, ValueBudget};
 
 pub use body::Configured;
@@ -99,6 +102,14 @@ pub trait InstanceHandler {
     ) -> Result<(Value, bool), Reported>;
 }
 
+/// The instances of a block or call in one instance of its module.
+struct Expanded {
+    module: usize,
+    expansion: Expansion,
+    /// What `count` or `for_each` refers to.
+    deps: Vec<NodeRef>,
+}
+
 /// Evaluates a configuration.
 pub struct Evaluator<'a> {
     /// The inputs of the evaluation.
@@ -111,6 +122,7 @@ pub struct Evaluator<'a> {
     pub(crate) errors_ignored: Option<Vec<bool>>,
     earlier: Option<EarlierResults<'a>>,
     budget: ValueBudget,
+    totals: Totals,
     mode: EvalMode,
     /// The block of each block node.
     blocks: Vec<Option<&'a Block>>,
@@ -136,6 +148,7 @@ impl<'a> Evaluator<'a> {
             errors_ignored: None,
             earlier: None,
             budget: ValueBudget::default(),
+            totals: Totals::default(),
             mode,
             blocks: graph.nodes.iter().map(block).collect(),
             places: vec![OnceCell::new(); graph.nodes.len()],
@@ -163,19 +176,29 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Evaluates everything in dependency order.
+    /// Evaluates everything in dependency order, or stops if the configuration is too large.
     pub fn run(&mut self, handler: &mut dyn InstanceHandler, diagnostics: &mut Diagnostics) {
+        let Err(refusal) = self.visit_all(handler, diagnostics) else { return };
+        // Even a node whose errors are ignored reports this, because all later nodes are missing.
+        if self.mode != EvalMode::Lenient {
+            diagnostics.error(Diagnostic::clone(&refusal));
+        }
+        self.tables.refusal = Some(refusal);
+    }
+
+    fn visit_all(
+        &mut self,
+        handler: &mut dyn InstanceHandler,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(), Arc<Diagnostic>> {
+        // The hosts were not asked about the nodes that an earlier evaluation did not reach.
+        if let Some(refusal) = self.earlier.as_ref().and_then(EarlierResults::refusal) {
+            return Err(refusal);
+        }
         let graph = self.graph;
         for &node in &graph.order {
-            for module in 0..self.tables.instances_of(graph.nodes[node].module()).len() {
-                match &graph.nodes[node] {
-                    Node::Block(..) => self.visit_block(node, module, handler, diagnostics),
-                    Node::Call(path, name) => {
-                        self.visit_call(node, module, path, name, diagnostics);
-                    }
-                    Node::Done(_) => self.tables.set(node, module, Value::NULL, Vec::new()),
-                    _ => self.visit_value(node, module, diagnostics),
-                }
+            if let Err(limit) = self.visit_node(node, handler, diagnostics) {
+                return Err(Arc::new(limit.diagnostic(&self.inputs.config, &graph.nodes[node])));
             }
             if let Some(earlier) = &mut self.earlier
                 && earlier.compare(node, &self.tables) == Comparison::OtherModules
@@ -183,6 +206,60 @@ impl<'a> Evaluator<'a> {
                 self.earlier = None;
             }
         }
+        Ok(())
+    }
+
+    /// Evaluates a node in each instance of its module.
+    fn visit_node(
+        &mut self,
+        node: usize,
+        handler: &mut dyn InstanceHandler,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<(), Exceeded> {
+        let graph_node = &self.graph.nodes[node];
+        let modules = self.tables.instances_of(graph_node.module()).len();
+        match graph_node {
+            Node::Block(..) => {
+                let Some(block) = self.blocks[node] else { return Ok(()) };
+                for expanded in self.expand_all(node, &block.repetition, diagnostics)? {
+                    self.visit_block(node, block, expanded, handler, diagnostics)?;
+                }
+            }
+            Node::Call(path, name) => self.visit_call(node, path, name, diagnostics)?,
+            Node::Done(_) => {
+                for module in 0..modules {
+                    self.tables.set(node, module, Value::NULL, Vec::new());
+                }
+            }
+            Node::Variable(..) | Node::Local(..) | Node::Output(..) => {
+                self.totals.add_instances(modules)?;
+                for module in 0..modules {
+                    self.visit_value(node, module, diagnostics);
+                    self.totals.check()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Expands a block or call in every instance of its module. This precedes the evaluation of the
+    /// first instance, so that too many instances are refused before they fill the memory.
+    fn expand_all(
+        &mut self,
+        node: usize,
+        repetition: &Repetition,
+        diagnostics: &mut Diagnostics,
+    ) -> Result<Vec<Expanded>, Exceeded> {
+        let mut all = Vec::new();
+        for module in 0..self.tables.instances_of(self.graph.nodes[node].module()).len() {
+            let mut problems = Diagnostics::default();
+            let (expansion, deps) = self.expand(node, module, repetition, &mut problems);
+            self.report(node, problems, diagnostics);
+            // A block without instances takes memory too.
+            self.totals.add_instances(expansion.instances.len().max(1))?;
+            all.push(Expanded { module, expansion, deps });
+        }
+        Ok(all)
     }
 
     /// Returns true if a variable was validated while its value had a pending change, so that it
@@ -266,36 +343,32 @@ impl<'a> Evaluator<'a> {
     fn visit_call(
         &mut self,
         node: usize,
-        module: usize,
         path: &ModulePath,
         name: &Text,
         diagnostics: &mut Diagnostics,
-    ) {
-        let Some(caller) = self.inputs.config.modules.get(path) else { return };
-        let Some(call) = caller.calls.get(name) else { return };
-        let mut problems = Diagnostics::default();
-        let (expansion, deps) = self.expand(node, module, &call.repetition, &mut problems);
-        self.report(node, problems, diagnostics);
-        if expansion.shape == Shape::Unknown {
-            self.tables.mark_erroneous(NodeRef::Value(node, module));
+    ) -> Result<(), Exceeded> {
+        let Some(caller) = self.inputs.config.modules.get(path) else { return Ok(()) };
+        let Some(call) = caller.calls.get(name) else { return Ok(()) };
+        for expanded in self.expand_all(node, &call.repetition, diagnostics)? {
+            let Expanded { module, expansion, deps } = expanded;
+            if expansion.shape == Shape::Unknown {
+                self.tables.mark_erroneous(NodeRef::Value(node, module));
+            }
+            self.tables.add_modules(path, module, name, expansion);
+            self.tables.set(node, module, Value::NULL, deps);
         }
-        self.tables.add_modules(path, module, name, expansion);
-        self.tables.set(node, module, Value::NULL, deps);
+        Ok(())
     }
 
     fn visit_block(
         &mut self,
         node: usize,
-        module: usize,
+        block: &Block,
+        Expanded { module, expansion, deps: expansion_deps }: Expanded,
         handler: &mut dyn InstanceHandler,
         diagnostics: &mut Diagnostics,
-    ) {
-        let Some(block) = self.blocks[node] else { return };
+    ) -> Result<(), Exceeded> {
         let path = self.graph.nodes[node].module();
-        let mut problems = Diagnostics::default();
-        let (expansion, expansion_deps) =
-            self.expand(node, module, &block.repetition, &mut problems);
-        self.report(node, problems, diagnostics);
         if expansion.shape == Shape::Unknown {
             self.tables.mark_erroneous(NodeRef::Block(node, module));
         }
@@ -314,11 +387,13 @@ impl<'a> Evaluator<'a> {
             let import_id = requests.get(&addr).map(|request| &request.id);
             let reported = diagnostics.len();
             self.visit_instance(place, addr, &expansion_deps, import_id, handler, diagnostics);
+            self.totals.check()?;
             // The other instances would mostly repeat the same error.
             if self.mode == EvalMode::Types && diagnostics.len() > reported {
                 break;
             }
         }
+        Ok(())
     }
 
     fn visit_instance(

@@ -8,7 +8,7 @@ use crate::addr::{BlockAddr, Key, Mode, ModulePath};
 use crate::config_graph::Node;
 use crate::context::Ambient;
 use crate::diag::Diagnostic;
-use crate::eval::{Resolved, Scope, TraversalStep};
+use crate::eval::{Resolved, Scope, TraversalStep, Work};
 use crate::source::Span;
 use crate::suggest::did_you_mean;
 use crate::value::{Text, Type, Value};
@@ -301,5 +301,9 @@ impl Scope for ModuleScope<'_> {
 
     fn awaits_apply(&self) -> bool {
         self.evaluator.mode != EvalMode::Types
+    }
+
+    fn count_work(&self, work: Work) {
+        self.evaluator.totals.add_work(work);
     }
 }

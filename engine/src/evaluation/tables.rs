@@ -1,12 +1,13 @@
 //! The results of an evaluation: values by node and module instance, instances by block.
 
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
 use super::Configured;
 use crate::addr::{Key, ModuleInstance, ModulePath};
 use crate::config_graph::ConfigGraph;
+use crate::diag::Diagnostic;
 use crate::value::{Text, Type, Value};
 
 /// The values of `each` and `count` in an instance.
@@ -209,6 +210,8 @@ pub struct Tables {
     erroneous: HashSet<NodeRef>,
     /// The nodes whose expressions gave an error or a warning, whether or not it was reported.
     with_diagnostics: HashSet<usize>,
+    /// Why the evaluation has stopped before the last node, if it has.
+    pub(super) refusal: Option<Arc<Diagnostic>>,
 }
 
 impl Tables {
@@ -225,6 +228,7 @@ impl Tables {
             blocks: vec![Vec::new(); count],
             erroneous: HashSet::default(),
             with_diagnostics: HashSet::default(),
+            refusal: None,
         }
     }
 

@@ -1,21 +1,22 @@
 //! Limits the size and the depth of evaluated values, so that a small configuration cannot use all
 //! memory.
 
-use std::sync::Arc;
-
 use rustc_hash::FxHashSet as HashSet;
 
 use crate::diag::Diagnostic;
 use crate::value::Value;
 
 /// The maximum total size of all values in an evaluation. Shared parts count once.
-const MAX_BYTES: usize = 1 << 30;
+const MAX_BYTES: usize = 512 << 20;
 
 /// The maximum number of parts in one value. Shared parts count each time, as when serialized.
 const MAX_PARTS: usize = 4 << 20;
 
 /// The maximum nesting depth of a value, because functions over values are recursive.
 const MAX_DEPTH: usize = 256;
+
+/// An allocation up to this size counts each time, because remembering it would cost as much.
+const SMALL_BYTES: usize = 64;
 
 /// The memory used so far by the values of an evaluation.
 #[derive(Debug, Default)]
@@ -58,29 +59,13 @@ impl ValueBudget {
         Err(Refusal::Exceeded(Diagnostic::error("Value too large", detail)))
     }
 
+    /// Adds the allocations of a value that have not been counted yet.
     fn count(&mut self, value: &Value) {
-        let size = |parts: usize| parts * size_of::<Value>();
-        let is_new = match value {
-            Value::String(text) => self.once(text, text.len()),
-            Value::Sensitive(inner) => return self.count(inner),
-            Value::List(sequence) | Value::Set(sequence) => {
-                self.once(sequence, size(sequence.items.len()))
-            }
-            Value::Tuple(items) => self.once(items, size(items.len())),
-            Value::Map(map) => self.once(map, size(map.items.len())),
-            Value::Object(attrs) => self.once(attrs, size(attrs.len())),
-            Value::Null(_) | Value::Bool(_) | Value::Number(_) | Value::Unknown(_) => false,
-        };
-        if is_new {
+        let Some(allocation) = value.allocation() else { return };
+        if allocation.bytes <= SMALL_BYTES || self.seen.insert(allocation.address) {
+            self.bytes = self.bytes.saturating_add(allocation.bytes);
             value.parts().for_each(|part| self.count(part));
         }
-    }
-
-    /// Counts a shared allocation once. Returns false if it was already counted.
-    fn once<T: ?Sized>(&mut self, shared: &Arc<T>, bytes: usize) -> bool {
-        let new = self.seen.insert(Arc::as_ptr(shared).cast::<()>() as usize);
-        self.bytes = self.bytes.saturating_add(if new { bytes } else { 0 });
-        new
     }
 }
 

@@ -345,7 +345,7 @@ fn arguments(
 fn from_json(text: &str, source: SourceId) -> Result<Vec<Argument>, Box<Diagnostic>> {
     // serde_json does not report the positions of values.
     let at = Span::new(source, 0..0);
-    let object: hcl::Map<String, hcl::Value> = serde_json::from_str(text).map_err(|error| {
+    let object: hcl::Map<String, hcl::Value> = crate::json::read(text).map_err(|error| {
         let detail = format!("The file must contain a JSON object of variable values: {error}.");
         Box::new(Diagnostic::error("Invalid JSON", detail).at(at))
     })?;

@@ -36,8 +36,11 @@ impl Evaluator<'_> {
         let Some(args) = self.expanded(call, args)? else {
             return Ok(Value::unknown(Type::Any));
         };
+        args.iter().try_for_each(|arg| self.spend_elements(node, arg))?;
         let outcome = function.call(&args, ambient);
-        outcome.map_err(|error| self.function_error(node, call, function, error))
+        let result = outcome.map_err(|error| self.function_error(node, call, function, error))?;
+        self.spend_elements(node, &result)?;
+        Ok(result)
     }
 
     /// Expands a final `...` argument into its elements.

@@ -3,6 +3,7 @@
 use hcl::edit::expr::Expression;
 use hcl::edit::{Decorated, Ident, Span as _};
 
+use super::budget::Budget;
 use super::{Scope, operand_values};
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::source::{SourceId, Span};
@@ -25,25 +26,8 @@ pub(super) struct Evaluator<'a> {
     pub(super) redact_values: bool,
     /// The number of enclosing splats.
     pub(super) splats: usize,
-    /// The remaining budget for this expression.
-    budget: Budget,
+    pub(super) budget: Budget,
 }
-
-/// Limits the time and memory that one expression can use.
-#[derive(Clone, Copy)]
-struct Budget {
-    /// Loop iterations, including those of nested loops.
-    iterations: usize,
-    /// The total size of the large intermediate strings, in bytes.
-    bytes: usize,
-}
-
-const BUDGET: Budget = Budget { iterations: 4 << 20, bytes: 512 << 20 };
-
-/// Strings up to this length are not charged. The iteration limit already bounds their cost.
-const SHORT_STRING_LEN: usize = 4096;
-
-const TOO_LARGE: &str = "Expression too large";
 
 impl<'a> Evaluator<'a> {
     pub(super) fn new(
@@ -60,7 +44,7 @@ impl<'a> Evaluator<'a> {
             saw_unknown: None,
             redact_values: false,
             splats: 0,
-            budget: BUDGET,
+            budget: Budget::default(),
         }
     }
 
@@ -105,35 +89,6 @@ impl<'a> Evaluator<'a> {
                 self.fail(node, "Invalid number literal", detail)
             }
         }
-    }
-
-    /// Charges loop iterations to the budget.
-    pub(super) fn spend_iterations(
-        &mut self,
-        node: &Expression,
-        iterations: usize,
-    ) -> Result<(), Reported> {
-        let Some(left) = self.budget.iterations.checked_sub(iterations) else {
-            let max = BUDGET.iterations;
-            let detail = format!("This expression needs more than {max} loop iterations.");
-            return self.fail(node, TOO_LARGE, detail);
-        };
-        self.budget.iterations = left;
-        Ok(())
-    }
-
-    /// Charges a newly built string to the budget.
-    pub(super) fn spend_text(&mut self, node: &Expression, value: Value) -> Outcome {
-        let length = value.as_str().map_or(0, str::len);
-        if length > SHORT_STRING_LEN {
-            let Some(left) = self.budget.bytes.checked_sub(length) else {
-                let max = BUDGET.bytes >> 20;
-                let detail = format!("This expression produces more than {max} MiB of strings.");
-                return self.fail(node, TOO_LARGE, detail);
-            };
-            self.budget.bytes = left;
-        }
-        Ok(value)
     }
 
     pub(super) fn span(&self, node: &Expression) -> Span {
@@ -230,39 +185,5 @@ impl<'a> Evaluator<'a> {
                 self.fail(node, "Incorrect condition type", detail)
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::eval::Constants;
-    use crate::source::SourceId;
-    use crate::syntax::parse_expression;
-
-    /// Evaluates an expression with a small budget and returns the error summaries.
-    fn refused(text: &str) -> Vec<&'static str> {
-        let expr = parse_expression(text, SourceId(0)).unwrap();
-        let scope = Constants::default();
-        let mut diagnostics = Diagnostics::default();
-        let mut evaluator = Evaluator::new(&scope, SourceId(0), &mut diagnostics);
-        evaluator.budget = Budget { iterations: 100, bytes: 50_000 };
-        let _ = evaluator.value(&expr.node);
-        diagnostics.iter().map(|problem| problem.summary).collect()
-    }
-
-    #[test]
-    fn budget_limits_time_and_memory() {
-        for text in [
-            "[for i in range(10) : [for j in range(10) : j]]",
-            "[for i in range(2) : \"%{ for j in range(100) }x%{ endfor }\"]",
-            "[for i in range(10) : format(\"%6000s\", i)]",
-            "[for i in range(5) : \"${i}${format(\"%6000s\", i)}\"]",
-        ] {
-            assert_eq!(refused(text), [TOO_LARGE], "{text}");
-        }
-        assert_eq!(refused("[for i in range(90) : format(\"%600s\", i)]"), [""; 0]);
-        assert_eq!(refused("range(1000000000)").len(), 1);
-        assert_eq!(refused("format(\"%1000000000s\", \"\")").len(), 1);
     }
 }

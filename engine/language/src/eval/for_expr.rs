@@ -20,6 +20,8 @@ struct Collected {
     /// The first unknown value that a part of the result depends on.
     unknown: Option<Value>,
     sensitive: bool,
+    /// The memory that the results take.
+    bytes: usize,
 }
 
 impl Evaluator<'_> {
@@ -33,6 +35,7 @@ impl Evaluator<'_> {
             self.with_bound((&intro.key_var, &intro.value_var), pair, sensitive, |inside| {
                 inside.iteration(node, for_expr, &mut collected)
             })?;
+            self.check_loop_size(node, collected.bytes)?;
         }
         Ok(collected.into_value(for_expr))
     }
@@ -43,6 +46,7 @@ impl Evaluator<'_> {
         node: &Expression,
     ) -> Result<(Value, Option<Pairs>), Reported> {
         let value = self.value(node)?;
+        self.spend_iterations(node, &value)?;
         let numbered = |items: &[Value]| {
             items.iter().enumerate().map(|(index, item)| (index.into(), item.clone())).collect()
         };
@@ -71,7 +75,6 @@ impl Evaluator<'_> {
                 return self.fail(node, "Iteration over non-iterable value", detail);
             }
         };
-        self.spend_iterations(node, pairs.as_ref().map_or(0, Vec::len))?;
         Ok((value, pairs))
     }
 
@@ -86,7 +89,9 @@ impl Evaluator<'_> {
             return Ok(());
         }
         let Some(key_node) = &for_expr.key_expr else {
-            collected.items.push(self.value(&for_expr.value_expr)?);
+            let value = self.value(&for_expr.value_expr)?;
+            collected.bytes += value.unshared_bytes();
+            collected.items.push(value);
             return Ok(());
         };
         let invalid = "Invalid object key";
@@ -97,6 +102,7 @@ impl Evaluator<'_> {
         // Both were evaluated before failing, so that the errors of both are reported.
         let key = key?;
         let value = value?;
+        collected.bytes += value.unshared_bytes();
         collected.sensitive |= key.is_sensitive();
         let Value::String(text) = key.bare() else {
             collected.unknown.get_or_insert(key);

@@ -1,6 +1,7 @@
 //! Expression evaluation. Unknown and sensitive values propagate from operands to results.
 
 mod access;
+mod budget;
 mod call;
 mod changed_parts;
 mod check_calls;
@@ -30,6 +31,7 @@ use crate::source::Span;
 use crate::syntax::{Expr, function_name};
 use crate::value::{Text, Value};
 
+pub use budget::Work;
 pub use changed_parts::changed_subexpressions;
 pub use check_calls::{InvalidCall, function_names, invalid_calls};
 
@@ -74,6 +76,9 @@ pub trait Scope {
     fn awaits_apply(&self) -> bool {
         true
     }
+
+    /// Receives the work that an expression took, for a limit on all expressions together.
+    fn count_work(&self, _work: Work) {}
 }
 
 /// Evaluates an expression. Errors are recorded in `diagnostics`.
@@ -82,7 +87,7 @@ pub fn evaluate(
     scope: &dyn Scope,
     diagnostics: &mut Diagnostics,
 ) -> Result<Value, Reported> {
-    evaluator::Evaluator::new(scope, expr.source, diagnostics).value(&expr.node)
+    evaluator::Evaluator::new(scope, expr.source, diagnostics).whole(&expr.node)
 }
 
 /// Returns the references in an expression with their values, for use in a diagnostic. Omits

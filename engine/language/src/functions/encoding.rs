@@ -22,9 +22,8 @@ pub const TABLE: &[Function] = &[
         Ok(BASE64.encode(call.text(0)?).into())
     }),
     Function::new("jsondecode", TEXT, Shape::Any, |call| {
-        let json: Result<serde_json::Value, _> = serde_json::from_str(call.text(0)?);
-        let json =
-            json.map_err(|error| FunctionError::at(0, format!("not valid JSON: {error}")))?;
+        let json: serde_json::Value = crate::json::read(call.text(0)?)
+            .map_err(|error| FunctionError::at(0, format!("not valid JSON: {error}")))?;
         Ok(Value::from(&json))
     }),
     Function::new("jsonencode", VALUE, Shape::String, |call| Ok(json(&call.args[0])?.into())),

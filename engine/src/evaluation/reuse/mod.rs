@@ -12,9 +12,12 @@
 //! The references are those of the syntax, and not those that an evaluation has recorded. The
 //! latter omit a failed lookup, such as `try(a.b["new"], null)`, which may succeed the next time.
 
+use std::sync::Arc;
+
 use super::Configured;
 use super::tables::{InstanceRef, NodeRef, Tables};
 use crate::config_graph::{ConfigGraph, Node};
+use crate::diag::Diagnostic;
 use crate::value::Value;
 
 /// The results of an earlier evaluation of the same [`Inputs`](super::Inputs).
@@ -36,6 +39,11 @@ pub(super) enum Comparison {
 impl<'a> EarlierResults<'a> {
     pub fn new(graph: &'a ConfigGraph, tables: &'a Tables) -> EarlierResults<'a> {
         EarlierResults { graph, tables, has_changed: vec![false; graph.nodes.len()] }
+    }
+
+    /// Returns the error with which the earlier evaluation has stopped, if it has.
+    pub fn refusal(&self) -> Option<Arc<Diagnostic>> {
+        self.tables.refusal.clone()
     }
 
     /// Returns the value of a variable, local or output and what it refers to, if still valid.
