@@ -29,6 +29,15 @@ fn copied(directory: &str) -> tempfile::TempDir {
     copy
 }
 
+/// Returns a copy of the remote recording, which needs no backend.
+fn copied_with_local_state() -> tempfile::TempDir {
+    let directory = copied(REMOTE);
+    let path = |name| directory.path().join(name);
+    fs::remove_file(path("backend.hcl")).unwrap();
+    fs::rename(path("state.json"), path("quorate.state.json")).unwrap();
+    directory
+}
+
 fn offline_plan(directory: &Path) -> String {
     succeeds(directory, &["plan", "-offline", "-out=saved"])
 }
@@ -74,10 +83,7 @@ fn signed_state_of_0_1_0_is_verified_and_its_key_is_decrypted() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn cluster_with_workers_of_0_1_0_is_planned_without_changes() {
-    let directory = copied(REMOTE);
-    let path = |name| directory.path().join(name);
-    fs::remove_file(path("backend.hcl")).unwrap();
-    fs::rename(path("state.json"), path("quorate.state.json")).unwrap();
+    let directory = copied_with_local_state();
     let plan = offline_plan(directory.path());
     assert!(plan.contains("No changes."), "{plan}");
 }
@@ -111,4 +117,19 @@ fn upgrade_that_waits_for_a_corrected_setting_is_held_back_in_the_json() {
     assert!(json["summary"]["held_back"].to_string().contains("upgrades no node"), "{plan}");
     let changes = json["summary"]["kubernetes"][0]["changes"].to_string();
     assert!(changes.contains("maxPods") && !changes.contains("1.34.3"), "{changes}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn many_workers_share_one_column_of_the_rollout() {
+    let directory = copied_with_local_state();
+    let main = directory.path().join("main.hcl");
+    let recorded_workers = r#"{ w0 = "10.77.0.14", w1 = "10.77.0.15" }"#;
+    let workers = r#"{ for i in range(100) : "w${i}" => "10.77.0.${i + 14}" }"#;
+    let edited = fs::read_to_string(&main).unwrap().replace(recorded_workers, workers);
+    fs::write(&main, edited).unwrap();
+    succeeds(directory.path(), &["plan", "-offline", "-out=plan"]);
+    let page = succeeds(directory.path(), &["show", "-html", "plan"]);
+    assert_eq!(page.matches("<th scope=\"col\" class=\"machine\">").count(), 1);
+    assert_eq!(page.matches("<td class=\"machine joins\"").count(), 98);
 }

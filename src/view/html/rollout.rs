@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use quorate_engine::plan::Plan;
-use quorate_engine::provider::machines::{Drain, MachineAction, NoDrain};
+use quorate_engine::provider::machines::{ApiServerEffect, Drain, MachineAction, NoDrain};
 use quorate_engine::quorum::MemberChangeKind;
 
 use super::escape::escape;
@@ -16,6 +16,24 @@ use crate::wording::text::natural_sort_key;
 
 /// The number of machines whose names fit side by side without being turned.
 const MAX_UPRIGHT_NAMES: usize = 8;
+
+/// The number of machines that each get a column. With more, the workers share one, because each
+/// also has a row, and the page would grow with the square of their number.
+const MAX_COLUMNS: usize = 64;
+
+/// A column of the table.
+enum Column<'p> {
+    Machine(Machine<'p>),
+    /// Shows the worker that takes its turn in each step.
+    Workers,
+}
+
+/// A machine that has its own column.
+struct Machine<'p> {
+    name: &'p str,
+    /// The indices of the steps in which it joins or leaves, and which of the two it does.
+    movements: Vec<(usize, Mark)>,
+}
 
 /// What is true of a machine during a step.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,25 +68,19 @@ pub fn write(plan: &Plan, summary: &Summary, out: &mut dyn Write) -> io::Result<
     if steps.is_empty() {
         return Ok(());
     }
-    let mut names: BTreeSet<&str> = machine_names(plan);
-    names.extend(steps.iter().filter_map(|step| step.machine.as_deref()));
-    let mut names = Vec::from_iter(names);
-    names.sort_by_cached_key(|name| natural_sort_key(name));
-    if names.len() > MAX_UPRIGHT_NAMES {
-        // The eye can follow a diagonal through many columns.
-        names.sort_by_cached_key(|name| {
-            steps.iter().position(|step| step.machine.as_deref() == Some(name))
-        });
-    }
-
-    let class = if names.len() > MAX_UPRIGHT_NAMES { "rollout many" } else { "rollout" };
+    let columns = columns(plan, steps);
+    let class = if columns.len() > MAX_UPRIGHT_NAMES { "rollout many" } else { "rollout" };
     write!(
         out,
         "<section><h2 id=\"rollout\">Rollout</h2>\n<div class=\"scrolls\" tabindex=\"0\" \
          role=\"region\" aria-labelledby=\"rollout\"><table class=\"{class}\">\n\
          <thead><tr><th scope=\"col\">Step</th><th scope=\"col\">Meanwhile</th>"
     )?;
-    for name in &names {
+    for column in &columns {
+        let name = match column {
+            Column::Machine(machine) => machine.name,
+            Column::Workers => "The step's worker",
+        };
         write!(out, "<th scope=\"col\" class=\"machine\"><span>{}</span></th>", escape(name))?;
     }
     writeln!(out, "</tr></thead>\n<tbody>")?;
@@ -79,12 +91,18 @@ pub fn write(plan: &Plan, summary: &Summary, out: &mut dyn Write) -> io::Result<
                 out,
                 "<tr class=\"final\"><td colspan=\"{}\">▼ Point of no return: from here on, the \
                  change cannot be undone</td></tr>",
-                names.len() + 2
+                columns.len() + 2
             )?;
         }
         write_step(step, index + 1, out)?;
-        for name in &names {
-            let marks = marks(name, steps, index);
+        for column in &columns {
+            let marks = match (column, step.machine.as_deref()) {
+                (Column::Machine(machine), _) => machine.marks(step, index),
+                (Column::Workers, Some(name)) if is_turn_of_worker(step, &columns) => {
+                    effects(name, step)
+                }
+                (Column::Workers, _) => Vec::new(),
+            };
             write_cell(&marks, out)?;
             used.extend(marks);
         }
@@ -95,6 +113,53 @@ pub fn write(plan: &Plan, summary: &Summary, out: &mut dyn Write) -> io::Result<
         write!(out, "<li><b class=\"{class}\">{symbol}</b> {meaning}</li>")?;
     }
     writeln!(out, "</ul></section>")
+}
+
+fn columns<'p>(plan: &'p Plan, steps: &'p [TimelineStep]) -> Vec<Column<'p>> {
+    let mut names: BTreeSet<&str> = machine_names(plan);
+    names.extend(steps.iter().filter_map(|step| step.machine.as_deref()));
+    let workers_share_column = names.len() > MAX_COLUMNS;
+    if workers_share_column {
+        names = affected_servers(steps);
+    }
+    let mut names = Vec::from_iter(names);
+    names.sort_by_cached_key(|name| natural_sort_key(name));
+    if names.len() > MAX_UPRIGHT_NAMES {
+        // The eye can follow a diagonal through many columns.
+        names.sort_by_cached_key(|name| {
+            steps.iter().position(|step| step.machine.as_deref() == Some(name))
+        });
+    }
+    let machine = |name| Column::Machine(Machine::new(name, steps));
+    let mut columns: Vec<Column<'_>> = names.into_iter().map(machine).collect();
+    if workers_share_column {
+        columns.push(Column::Workers);
+    }
+    columns
+}
+
+/// Returns the machines whose etcd member or API server changes or is down in some step.
+fn affected_servers(steps: &[TimelineStep]) -> BTreeSet<&str> {
+    let mut names = BTreeSet::new();
+    for step in steps {
+        let is_control_plane = step.node.as_ref().is_some_and(|node| {
+            node.api_server != ApiServerEffect::None || node.api_servers.contains_key(&node.name)
+        });
+        if step.member.is_some() || is_control_plane {
+            names.extend(step.machine.as_deref());
+        }
+        for service in step.etcd.iter().chain(&step.api_servers) {
+            names.extend(service.down.iter().map(String::as_str));
+        }
+    }
+    names
+}
+
+fn is_turn_of_worker(step: &TimelineStep, columns: &[Column<'_>]) -> bool {
+    !columns.iter().any(|column| match column {
+        Column::Machine(machine) => step.machine.as_deref() == Some(machine.name),
+        Column::Workers => false,
+    })
 }
 
 /// Begins the row of a step, with what happens and what is up.
@@ -121,13 +186,41 @@ fn write_cell(marks: &[Mark], out: &mut dyn Write) -> io::Result<()> {
     write!(out, "<td class=\"machine {class}\" title=\"{}\">{symbols}</td>", meanings.join(", "))
 }
 
-/// Returns what is true of a machine during the step at `index`. That is nothing for one that has
-/// left, or has yet to join.
-fn marks(name: &str, steps: &[TimelineStep], index: usize) -> Vec<Mark> {
-    let step = &steps[index];
-    let is_own = |step: &&TimelineStep| step.machine.as_deref() == Some(name);
+impl<'p> Machine<'p> {
+    fn new(name: &'p str, steps: &[TimelineStep]) -> Machine<'p> {
+        let mut movements = Vec::new();
+        for (index, step) in steps.iter().enumerate() {
+            if step.machine.as_deref() == Some(name) {
+                movements.extend(movement(step).map(|mark| (index, mark)));
+            }
+        }
+        Machine { name, movements }
+    }
+
+    /// Returns what is true of the machine during the step at `index`. That is nothing if it has
+    /// left, or has yet to join.
+    fn marks(&self, step: &TimelineStep, index: usize) -> Vec<Mark> {
+        let effects = effects(self.name, step);
+        if !effects.is_empty() || step.machine.is_none() {
+            return effects;
+        }
+        // A machine that is both a member and a node joins twice, and leaves twice.
+        let last = self.movements.iter().rfind(|(at, _)| *at < index).map(|(_, mark)| *mark);
+        let next = self.movements.iter().find(|(at, _)| *at >= index).map(|(_, mark)| *mark);
+        let is_absent = match (last, next) {
+            (None, Some(Mark::Joins)) => true,
+            (Some(Mark::Leaves), next) => next != Some(Mark::Leaves),
+            _ => false,
+        };
+        if is_absent { Vec::new() } else { vec![Mark::Serves] }
+    }
+}
+
+/// Returns what happens to a machine during a step, and what of it is down meanwhile.
+fn effects(name: &str, step: &TimelineStep) -> Vec<Mark> {
+    let is_own_step = step.machine.as_deref() == Some(name);
     let mut marks = Vec::new();
-    if is_own(&step) {
+    if is_own_step {
         marks.extend(movement(step));
     }
     let is_down = |service: &Option<Availability>| {
@@ -139,24 +232,13 @@ fn marks(name: &str, steps: &[TimelineStep], index: usize) -> Vec<Mark> {
     if is_down(&step.api_servers) {
         marks.push(Mark::ApiServerDown);
     }
-    if is_own(&step) && step.node.as_ref().is_some_and(|node| stops_pods(&node.drain)) {
+    if is_own_step && step.node.as_ref().is_some_and(|node| stops_pods(&node.drain)) {
         marks.push(Mark::PodsStop);
     }
-    if !marks.is_empty() || step.machine.is_none() {
-        return marks;
+    if is_own_step && marks.is_empty() {
+        marks.push(Mark::Changes);
     }
-    if is_own(&step) {
-        return vec![Mark::Changes];
-    }
-    // A machine that is both a member and a node joins twice, and leaves twice.
-    let earlier: Vec<Mark> = steps[..index].iter().filter(is_own).filter_map(movement).collect();
-    let next = steps[index..].iter().filter(is_own).find_map(movement);
-    let is_absent = match (earlier.last(), next) {
-        (None, Some(Mark::Joins)) => true,
-        (Some(Mark::Leaves), next) => next != Some(Mark::Leaves),
-        _ => false,
-    };
-    if is_absent { Vec::new() } else { vec![Mark::Serves] }
+    marks
 }
 
 fn movement(step: &TimelineStep) -> Option<Mark> {
