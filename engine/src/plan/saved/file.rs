@@ -58,9 +58,11 @@ pub enum PlanFileError {
 }
 
 pub(super) fn wrap(kind: Kind, document: &impl Serialize) -> serde_json::Result<Vec<u8>> {
-    let body = serde_json::to_string(document)?;
-    let sum = sha256_hex(body.as_bytes());
-    Ok(format!("{} {VERSION} {} {sum}\n{body}\n", kind.word(), body.len()).into_bytes())
+    let mut bytes = serde_json::to_vec(document)?;
+    let header = format!("{} {VERSION} {} {}\n", kind.word(), bytes.len(), sha256_hex(&bytes));
+    bytes.splice(..0, header.into_bytes());
+    bytes.push(b'\n');
+    Ok(bytes)
 }
 
 /// Returns the kind of a plan file, or `None` for any other file.

@@ -142,9 +142,12 @@ pub fn write(contents: &Contents<'_>, seal: &Seal<'_>) -> Result<Vec<u8>, Box<Di
         sealed: sealed.text().map_err(|error| bug(&error))?.map(|text| seal(&text)).transpose()?,
     };
     let bytes = file::wrap(Kind::Applicable, &document).map_err(|error| bug(&error))?;
+    // Each form of a large plan takes much memory, so only one exists at a time.
+    drop(document);
     // Detect nesting that is too deep for the parser now, rather than at apply time.
-    let readable = read(&bytes).and_then(|_| read_viewable(&bytes));
-    readable.map(|_| bytes).map_err(|reason| bug(&reason))
+    read(&bytes).map_err(|reason| bug(&reason))?;
+    read_viewable(&bytes).map_err(|reason| bug(&reason))?;
+    Ok(bytes)
 }
 
 /// Splits files into those stored in plaintext and those sealed because they may contain a secret.

@@ -1,12 +1,13 @@
 //! The part of a plan file that is shown. The file of an offline plan has nothing else.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use super::PlanFileError;
 use super::file::{self, Kind};
-use super::{PlanFileError, part};
 use crate::diag::Diagnostic;
 use crate::evaluation::Inputs;
 use crate::plan::{OfflinePlan, Plan};
@@ -24,13 +25,14 @@ pub struct Viewable {
     pub review: Json,
 }
 
-/// The fields that the documents of both kinds have.
+/// The fields that the documents of both kinds have. They are written from references, and read
+/// without a JSON tree in between, which would take several times the memory of the plan.
 #[derive(Serialize, Deserialize)]
-struct Document {
+struct Document<'p> {
     now: i64,
     state: StateVersion,
-    variables: Json,
-    plan: Json,
+    variables: Cow<'p, BTreeMap<Text, Value>>,
+    plan: Cow<'p, Plan>,
     review: Json,
 }
 
@@ -43,8 +45,8 @@ struct StateVersion {
 /// Reads a plan file of either kind in order to show it, and checks its digest.
 pub fn read_viewable(bytes: &[u8]) -> Result<Viewable, PlanFileError> {
     let Document { now, state, variables, plan, review } = file::unwrap(bytes)?;
-    let plan = Plan { base: (state.lineage, state.serial), ..part(&plan, "plan")? };
-    Ok(Viewable { plan, variables: part(&variables, "variables")?, now, review })
+    let plan = Plan { base: (state.lineage, state.serial), ..plan.into_owned() };
+    Ok(Viewable { plan, variables: variables.into_owned(), now, review })
 }
 
 /// Serializes an offline plan. Its sensitive values are dropped, so nothing has to be sealed.
@@ -59,14 +61,16 @@ pub fn write_offline(
     let bug = |reason: &dyn std::fmt::Display| {
         Box::new(Diagnostic::bug("Cannot save plan", format!("Invalid plan file: {reason}.")))
     };
-    let parts =
-        || Ok((serde_json::to_value(&inputs.variables)?, serde_json::to_value(offline.plan())?));
-    let (variables, plan) =
-        with_secrets(&mut Vec::new(), parts).map_err(|error: serde_json::Error| bug(&error))?;
     let (lineage, serial) = offline.plan().base.clone();
-    let state = StateVersion { lineage, serial };
-    let document = Document { now: inputs.now, state, variables, plan, review };
-    let bytes = file::wrap(Kind::Offline, &document).map_err(|error| bug(&error))?;
+    let document = Document {
+        now: inputs.now,
+        state: StateVersion { lineage, serial },
+        variables: Cow::Borrowed(&inputs.variables),
+        plan: Cow::Borrowed(offline.plan()),
+        review,
+    };
+    let bytes = with_secrets(&mut Vec::new(), || file::wrap(Kind::Offline, &document));
+    let bytes = bytes.map_err(|error| bug(&error))?;
     read_viewable(&bytes).map_err(|reason| bug(&reason))?;
     Ok(bytes)
 }
