@@ -73,23 +73,27 @@ fn by_schema(
     diagnostics: &mut Diagnostics,
 ) -> Result<Configured, Reported> {
     let before = diagnostics.len();
-    let mut raw = BTreeMap::new();
-    raw.extend(schema.attrs.iter().map(|attr| (attr.key.clone(), Value::NULL)));
+    let mut evaluated = BTreeMap::new();
     for (name, (span, expr)) in block.attrs.iter() {
         if let Ok(value) = attribute(schema, name, *span, expr, scope, diagnostics) {
-            raw.insert(name.clone(), value);
+            evaluated.insert(&**name, value);
         }
     }
     check_ignore_changes(schema, block, diagnostics);
-    let mut types = BTreeMap::new();
+    let mut raw_attrs = Vec::with_capacity(schema.attrs.len());
+    let mut typed_attrs = Vec::with_capacity(schema.attrs.len());
     for attr in &schema.attrs {
-        let value = typed(attr, &raw[attr.name], block, places, diagnostics);
-        raw.insert(attr.key.clone(), as_written(&raw[attr.name], &value));
-        types.insert(attr.key.clone(), value);
+        let raw = evaluated.remove(attr.name).unwrap_or(Value::NULL);
+        let value = typed(attr, &raw, block, places, diagnostics);
+        raw_attrs.push((attr.key.clone(), as_written(&raw, &value)));
+        typed_attrs.push((attr.key.clone(), value));
     }
-    let typed = Value::Object(Arc::new(types));
     diagnostics.reported_since(before)?;
-    Ok(Configured { raw: Value::Object(Arc::new(raw)), typed, places: places.clone() })
+    Ok(Configured {
+        raw: Value::object(raw_attrs),
+        typed: Value::object(typed_attrs),
+        places: places.clone(),
+    })
 }
 
 /// Reports names in `ignore_changes` that the type does not have.
@@ -171,20 +175,16 @@ fn typed(
 /// Returns a configured value with its converted types. Keeps attributes that the type does not
 /// declare.
 fn as_written(raw: &Value, typed: &Value) -> Value {
-    let part = |(name, raw): (&Text, &Value)| {
-        let typed = typed.attr(name);
-        (name.clone(), typed.map_or_else(|| raw.clone(), |typed| as_written(raw, typed)))
-    };
-    let parts = || Value::object(raw.entries().into_iter().flatten().map(part));
     match (raw, typed) {
+        _ if raw == typed => raw.clone(),
         (Value::Null(_), _) => raw.clone(),
         (Value::Sensitive(inner), _) => as_written(inner, typed.bare()).sensitive(),
         (_, Value::Sensitive(inner)) => as_written(raw, inner).sensitive(),
-        (Value::Object(_), Value::Object(_)) => parts(),
+        (Value::Object(_), Value::Object(_)) => attrs_as_written(raw, typed),
         (Value::Map(_) | Value::Object(_), Value::Map(map))
             if matches!(map.elem, Type::Object(_)) =>
         {
-            parts()
+            attrs_as_written(raw, typed)
         }
         (Value::List(_) | Value::Tuple(_), Value::List(list))
             if matches!(list.elem, Type::Object(_)) =>
@@ -194,4 +194,16 @@ fn as_written(raw: &Value, typed: &Value) -> Value {
         }
         _ => typed.clone(),
     }
+}
+
+/// Applies [`as_written`] to each attribute. An object in which none changes is shared and not
+/// copied, because every object on a host refers to the whole `data.host`.
+fn attrs_as_written(raw: &Value, typed: &Value) -> Value {
+    let mut attrs = Vec::with_capacity(raw.part_count());
+    for (name, raw) in raw.entries().into_iter().flatten() {
+        let written = typed.attr(name).map_or_else(|| raw.clone(), |typed| as_written(raw, typed));
+        attrs.push((name.clone(), written));
+    }
+    let is_unchanged = raw.parts().eq(attrs.iter().map(|(_, written)| written));
+    if is_unchanged && matches!(raw, Value::Object(_)) { raw.clone() } else { Value::object(attrs) }
 }

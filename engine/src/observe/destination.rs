@@ -6,6 +6,7 @@ use crate::evaluation::Inputs;
 use crate::observed::Alias;
 use crate::provider::Registry;
 use crate::provider::footprint::{Footprint, owned_by};
+use crate::provider::schema::{Attr, Role};
 use crate::quorum::host_address;
 use crate::state::{State, Stored};
 use crate::value::Value;
@@ -53,7 +54,21 @@ fn changes_path(
         return false;
     }
     let Some(recorded) = stored.value(addr, registry) else { return false };
+    // Most objects are unchanged, and their footprints take much longer to compare.
+    if resource.schema().attrs.iter().all(|attr| keeps_input(attr, &recorded, configured)) {
+        return false;
+    }
     !Footprint::of(addr, &recorded, registry).contains(&Footprint::of(addr, configured, registry))
+}
+
+/// Returns true if the configuration sets an attribute to its recorded value, or never sets it.
+fn keeps_input(attr: &Attr, recorded: &Value, configured: &Value) -> bool {
+    let new = configured.attr(attr.name);
+    match attr.role {
+        Role::Computed => true,
+        Role::OptionalComputed if new.is_some_and(Value::is_unknown) => true,
+        _ => recorded.attr(attr.name) == new,
+    }
 }
 
 /// Asks of each file in `asks` whether it is `old_path` under another name.

@@ -1,8 +1,12 @@
 //! Reads and writes the state file format, which is versioned JSON.
 
-use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use super::{QuorateVersion, State, StoreError};
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::{QuorateVersion, State, StoreError, Stored};
+use crate::addr::InstanceAddr;
 
 /// The version of the format of state files and journals.
 pub(super) const VERSION: u64 = 4;
@@ -56,6 +60,23 @@ pub fn parse(text: &[u8], location: &str) -> Result<State, StoreError> {
         Some(version) => Err(corrupt(format!("format version {version} was never released"))),
         None => Err(corrupt("it has no version".to_owned())),
     }
+}
+
+/// Reads the objects of a state. The instances of a block have the same dependencies, so they share
+/// one copy to save memory.
+pub(super) fn objects<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<BTreeMap<InstanceAddr, Stored>, D::Error> {
+    let mut objects = BTreeMap::<InstanceAddr, Stored>::deserialize(deserializer)?;
+    let mut previous = Arc::default();
+    for stored in objects.values_mut() {
+        if stored.depends_on == previous {
+            stored.depends_on = Arc::clone(&previous);
+        } else {
+            previous = Arc::clone(&stored.depends_on);
+        }
+    }
+    Ok(objects)
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 mod armor;
 mod atomic_file;
+mod attributes;
 mod backend;
 mod certificates;
 mod clusters;
@@ -100,6 +101,7 @@ pub struct State {
     /// Outputs of the root module.
     pub outputs: BTreeMap<Text, StoredOutput>,
     /// The objects that exist.
+    #[serde(deserialize_with = "file_format::objects")]
     pub objects: BTreeMap<InstanceAddr, Stored>,
     /// The progress of unfinished changes.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -291,8 +293,9 @@ impl Stored {
         if !is_open {
             return None;
         }
-        let mut record = self.record.clone();
-        Arc::make_mut(&mut record.attributes).as_object_mut()?.extend(self.target.clone());
+        let mut attributes = self.record.attributes().clone();
+        attributes.as_object_mut()?.extend(self.target.clone());
+        let record = Record { attributes: attributes.into(), ..self.record.clone() };
         record.value(schema.ty()).ok()
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use zeroize::Zeroizing;
 
+use super::attributes::Attributes;
 use super::encode;
 use crate::diag::Diagnostic;
 use crate::provider::{Env, SecretDigest};
@@ -15,8 +16,7 @@ use crate::value::{Text, Type, Value};
 /// Attributes without unknown values or plaintext secrets, as guaranteed by the constructors.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Record {
-    // Shared, because records are cloned for the journal and the state.
-    pub(super) attributes: Arc<Json>,
+    pub(super) attributes: Attributes,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) secrets: Vec<SealedSecret>,
 }
@@ -109,7 +109,7 @@ impl Record {
     /// Returns the value, with secrets taken from `like` where the digests match. This lets a plan
     /// detect a changed secret without decrypting the old one.
     pub(crate) fn value_like(&self, ty: &Type, like: Option<&Value>) -> Result<Value, RecordError> {
-        let plain = encode::decode(&self.attributes, ty).ok_or(RecordError::Shape)?;
+        let plain = self.attributes.decode(ty).ok_or(RecordError::Shape)?;
         Ok(self.secrets.iter().fold(plain, |value, secret| secret.put_into(value, ty, like)))
     }
 
@@ -123,7 +123,7 @@ impl Record {
     /// # Errors
     /// Fails if a secret cannot be decrypted or decoded.
     pub fn opened(&self, ty: &Type, open: &Open<'_>) -> Result<Value, OpenError> {
-        let plain = encode::decode(&self.attributes, ty).ok_or(RecordError::Shape)?;
+        let plain = self.attributes.decode(ty).ok_or(RecordError::Shape)?;
         self.secrets.iter().try_fold(plain, |value, secret| {
             let bytes = open(&secret.sealed).map_err(OpenError::Decrypt)?;
             let json = serde_json::from_slice(&bytes).map_err(|_| RecordError::Shape)?;
@@ -135,14 +135,14 @@ impl Record {
     /// Replaces each part of the attributes for which `new` returns a replacement. Returns `None`
     /// if nothing was replaced.
     pub(super) fn with_parts(&self, new: &NewPart<'_>) -> Option<Record> {
-        let mut attributes = (*self.attributes).clone();
+        let mut attributes = self.attributes().clone();
         let changed = replace_parts(&mut attributes, new);
         changed.then(|| Record { attributes: attributes.into(), secrets: self.secrets.clone() })
     }
 
     /// Returns the attributes as JSON, with null for each secret.
     pub fn attributes(&self) -> &Json {
-        &self.attributes
+        self.attributes.json()
     }
 
     /// Returns the ciphertext of each secret.

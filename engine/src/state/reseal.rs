@@ -102,7 +102,7 @@ pub fn sealed_attributes<'s>(
         let resource = registry.find_resource(&addr.block.kind).into_iter();
         let attrs = resource.flat_map(|resource| &resource.schema().attrs);
         let sealed = attrs.filter(|attr| attr.is_sealed);
-        let texts = sealed.filter_map(|attr| stored.record.attributes.get(attr.name)?.as_str());
+        let texts = sealed.filter_map(|attr| stored.record.attributes().get(attr.name)?.as_str());
         texts.map(move |text| (addr, text))
     })
 }

@@ -8,6 +8,7 @@ mod content;
 mod evidence;
 mod failure;
 pub(crate) mod holder;
+mod host;
 mod in_effect;
 mod inventory;
 mod machine;
@@ -25,7 +26,7 @@ use serde_json::Value as Json;
 
 use crate::advice::Help;
 use crate::diag::{Diagnostic, ErrorKind};
-use crate::value::{Text, Value};
+use crate::value::Value;
 use holder::Holder;
 
 pub use content::{Content, LocalFile};
@@ -34,6 +35,7 @@ pub use evidence::{
 };
 pub use failure::{FailureKind, RequestFailure};
 pub use futures_util::future::join_all;
+pub use host::{ConnectionJson, Host};
 pub use in_effect::{EffectRequirement, KubeletSetting};
 pub use inventory::{Inventory, PackageManager, ProxyVariables, Resolver, RunningContainerd};
 pub use machine::Machine;
@@ -41,69 +43,8 @@ pub use node_effect::{NodeEffect, ReleaseSwitch};
 pub use process_settings::ProcessSettings;
 pub use start::StartRequirement;
 
-/// The port of a connection that names none.
-const SSH_PORT: i64 = 22;
-
 /// The file on a host with the declared proxy variables, as lines of `NAME=VALUE`.
 pub const PROXY_FILE: &str = "/etc/quorate/proxy.env";
-
-/// A machine that objects are deployed to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Host {
-    /// The display name.
-    pub name: Text,
-    /// The connection as canonical JSON of the `host` value.
-    pub connection: Text,
-}
-
-impl Host {
-    /// Converts a `host` value. Returns `None` if any part of the value is unknown.
-    pub fn from_value(value: &Value) -> Option<Host> {
-        let name = value.attr("name")?.as_str()?.into();
-        let parts = value.entries()?.iter().map(|(key, part)| Some((key.to_string(), json(part)?)));
-        let connection = Json::Object(parts.collect::<Option<_>>()?);
-        Some(Host { name, connection: connection.to_string().into() })
-    }
-
-    /// Returns the host in an object's attribute `host`, if it has one and it is known.
-    pub fn of_object(attrs: &Value) -> Option<Host> {
-        Host::from_value(attrs.attr("host")?)
-    }
-
-    /// Returns where the machine is, which unlike its name does not pass to a replacement:
-    /// `10.0.0.6`, or `10.0.0.6:2222` with a configured port. Without an address, this is the name.
-    pub fn address(&self) -> Text {
-        let connection: Json = serde_json::from_str(&self.connection).unwrap_or_default();
-        match (connection["address"].as_str(), connection["port"].as_i64()) {
-            (Some(address), None | Some(SSH_PORT)) => address.into(),
-            (Some(address), Some(port)) => format!("{address}:{port}").into(),
-            (None, _) => self.name.clone(),
-        }
-    }
-
-    /// Identifies the machine in a message: `infra0 (10.0.0.6)`.
-    pub fn with_address(&self) -> String {
-        let address = self.address();
-        if address == self.name { address.to_string() } else { format!("{self} ({address})") }
-    }
-}
-
-/// Converts a part of a connection, which is a string, a number, a bool or null.
-fn json(part: &Value) -> Option<Json> {
-    match part.bare() {
-        Value::Null(_) => Some(Json::Null),
-        Value::Bool(value) => Some((*value).into()),
-        Value::Number(number) => Some(number.as_i64()?.into()),
-        Value::String(text) => Some((**text).into()),
-        _ => None,
-    }
-}
-
-impl fmt::Display for Host {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.name)
-    }
-}
 
 /// A query addressed to one host.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -12,7 +12,7 @@ const LOCK_HEADER: &str =
     "# The SHA-256 checksums of releases. Quorate maintains this file. Commit it.\n";
 
 /// SHA-256 checksums by file name.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Checksums(pub BTreeMap<String, String>);
 
 /// The checksums of the binaries of a release, by name.

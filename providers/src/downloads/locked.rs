@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
+use std::sync::OnceLock;
 
+use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{DataSource, Refusal, Registry};
 use quorate_engine::state::State;
@@ -11,6 +13,7 @@ use quorate_engine::world::{Ask, Reply};
 
 use crate::attrs;
 use crate::attrs::typed::Names;
+use crate::downloads::checksums::Checksums;
 use crate::downloads::errors::not_locked;
 use crate::downloads::sources::Sources;
 use crate::downloads::store::{Permit, read_lock};
@@ -30,6 +33,8 @@ pub struct LockedReleaseData {
     /// The checksums of the files that earlier runs have uploaded, by their local paths.
     uploaded: BTreeMap<String, String>,
     sources: Sources,
+    /// The lock file, which is read once and not for each host.
+    lock: OnceLock<Result<Checksums, Diagnostic>>,
 }
 
 impl LockedReleaseData {
@@ -41,6 +46,7 @@ impl LockedReleaseData {
             permit,
             uploaded: BTreeMap::new(),
             sources: Sources::default(),
+            lock: OnceLock::new(),
         }
     }
 
@@ -64,6 +70,10 @@ impl LockedReleaseData {
         LockedReleaseData { uploaded, ..self }
     }
 
+    fn lock(&self) -> Result<&Checksums, Diagnostic> {
+        self.lock.get_or_init(read_lock).as_ref().map_err(Diagnostic::clone)
+    }
+
     fn check_locked(&self, config: &Value) -> Result<(), Refusal> {
         let product = self.product;
         check_version(product, config)?;
@@ -73,7 +83,7 @@ impl LockedReleaseData {
                 .map_err(|error| Refusal::of(Names::<Selection>::mirror, error))?;
         }
         let Some(version) = given.version() else { return Ok(()) };
-        let lock = read_lock()?;
+        let lock = self.lock()?;
         let arch = given.arch().unwrap_or_else(|| ANY_ARCH.to_owned());
         let release = Release { product, version, arch, mirror: given.mirror() };
         // Only a host knows its architecture. Until then, any will do.
@@ -105,7 +115,7 @@ impl DataSource for LockedReleaseData {
     fn read(&self, config: &Value, _: &[Reply], _: &RangeInclusive<i64>) -> Result<Value, Refusal> {
         let release = Release::read(self.product, config)?;
         self.sources.record(&release)?;
-        let mut lock = read_lock()?;
+        let mut lock = self.lock()?.clone();
         if let Some(artifact) = lock.missing(&release) {
             return Err(not_locked(&release, artifact).into());
         }
