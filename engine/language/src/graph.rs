@@ -2,10 +2,10 @@
 
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
-use std::iter::successors;
+use std::iter::{from_fn, once, successors};
 
 use petgraph::Direction;
-use petgraph::algo::{has_path_connecting, kosaraju_scc};
+use petgraph::algo::kosaraju_scc;
 use petgraph::graph::{DiGraph, NodeIndex};
 
 /// Nodes, identified by index, and their dependencies.
@@ -75,7 +75,33 @@ impl<N> Graph<N> {
 
     /// Returns true if `node` is `on`, or depends on it directly or through other nodes.
     pub fn depends_on(&self, node: usize, on: usize) -> bool {
-        has_path_connecting(&self.inner, NodeIndex::new(on), NodeIndex::new(node), None)
+        // Either search would find the path, but one may have to visit the whole graph to see that
+        // there is none. So both advance together, and end with the shorter one.
+        let dependencies = self.reachable(node, Direction::Incoming);
+        let dependents = self.reachable(on, Direction::Outgoing);
+        dependencies.zip(dependents).any(|(earlier, later)| earlier == on || later == node)
+    }
+
+    /// Returns `start` and each node that can be reached from it, depth first.
+    fn reachable(&self, start: usize, direction: Direction) -> impl Iterator<Item = usize> {
+        let mut is_visited = vec![false; self.len()];
+        is_visited[start] = true;
+        let mut path = vec![self.inner.neighbors_directed(NodeIndex::new(start), direction)];
+        let others = from_fn(move || {
+            loop {
+                match path.last_mut()?.find(|next| !is_visited[next.index()]) {
+                    Some(next) => {
+                        is_visited[next.index()] = true;
+                        path.push(self.inner.neighbors_directed(next, direction));
+                        return Some(next.index());
+                    }
+                    None => {
+                        path.pop();
+                    }
+                }
+            }
+        });
+        once(start).chain(others)
     }
 
     /// Returns the nodes that depend on a node.
@@ -184,5 +210,25 @@ mod tests {
         let mut edges = edges;
         edges.push((0, 99_999));
         assert_eq!(graph(100_000, &edges).order().unwrap_err().0.len(), 100_000);
+    }
+
+    #[test]
+    fn indirect_dependency_is_found_whichever_search_ends_first() {
+        let mut graph = Graph::default();
+        let [first, second, third, sibling, unrelated] = [(); 5].map(|()| graph.add(()));
+        graph.add_dependency(second, first);
+        graph.add_dependency(third, second);
+        graph.add_dependency(sibling, first);
+        for (node, on, expected) in [
+            (first, first, true),
+            (third, first, true),
+            (sibling, first, true),
+            (first, third, false),
+            (third, sibling, false),
+            (third, unrelated, false),
+            (unrelated, first, false),
+        ] {
+            assert_eq!(graph.depends_on(node, on), expected, "{node} on {on}");
+        }
     }
 }

@@ -1,9 +1,10 @@
 //! Derives from the state what the queries of a plan would find.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use super::offline_hosts::{MachinesInUse, configured_hosts};
-use crate::addr::InstanceAddr;
+use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::advice::{Quorate, Scope, help};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
@@ -11,14 +12,14 @@ use crate::evaluation::Inputs;
 use crate::observe::{Lookup, Subject, Wave, Waves, probe_of, record_replies};
 use crate::observed::Observed;
 use crate::observed::returned_host::ReturnedHost;
-use crate::provider::footprint::Footprint;
+use crate::provider::footprint::{Footprint, Owners};
 use crate::provider::sensitive::is_derived;
 use crate::provider::{Registry, Remains, Resource, Seen};
 use crate::quorum::{ObservedMember, group_into_clusters};
 use crate::scope::{Desired, Goal, PlanOptions};
 use crate::state::{State, reconnected};
 use crate::value::{Text, Value};
-use crate::world::Host;
+use crate::world::Machine;
 
 /// Returns the expected data sources and objects, in the waves in which a real plan reads them.
 ///
@@ -32,12 +33,13 @@ pub(crate) fn objects(
     diagnostics: &mut Diagnostics,
 ) -> Result<Observed, Reported> {
     let registry = &inputs.registry;
-    let machines = MachinesInUse::of(state, registry);
+    let machines = MachinesInUse::of(state, &state.hosts(registry).collect());
     let mut observed = Observed { is_assumed: true, ..Observed::default() };
     let mut waves = Waves::new(inputs, config_graph, state, options);
     while let Some(Wave { lookups, desired }) = waves.next(&mut observed) {
         let (state, _) = reconnected(&waves.prior.state, &observed.machines(registry));
         let recorded = RecordedObjects::of(&state, registry);
+        let siblings = recorded_siblings(&lookups, &machines);
         for lookup in &lookups {
             // Without queries, there is nothing to assume.
             if lookup.asks.is_empty() {
@@ -48,7 +50,7 @@ pub(crate) fn objects(
             }
             let addr = lookup.addr.clone();
             if matches!(lookup.subject, Subject::Data(_)) {
-                if let Some(result) = data_source(lookup, &lookups, &machines, registry) {
+                if let Some(result) = data_source(lookup, &siblings, &machines, registry) {
                     observed.data.insert(addr, (lookup.attrs.clone(), result));
                 }
                 continue;
@@ -72,19 +74,31 @@ pub(crate) fn objects(
     Ok(observed)
 }
 
-/// Returns the expected result of a data source that reads a host.
-fn data_source(
-    lookup: &Lookup,
+/// Returns, for each block of data sources, the machine of its first host that the state knows.
+fn recorded_siblings<'s>(
     wave: &[Lookup],
-    machines: &MachinesInUse<'_>,
+    machines: &MachinesInUse<'s>,
+) -> BTreeMap<ConfigAddr, &'s Machine> {
+    let mut siblings = BTreeMap::new();
+    for lookup in wave.iter().filter(|lookup| lookup.is_data_source()) {
+        if let Some(machine) = lookup.asks.iter().find_map(|ask| machines.find(&ask.host)) {
+            siblings.entry(lookup.addr.config()).or_insert(machine);
+        }
+    }
+    siblings
+}
+
+/// Returns the expected result of a data source that reads a host.
+fn data_source<'s>(
+    lookup: &Lookup,
+    siblings: &BTreeMap<ConfigAddr, &'s Machine>,
+    machines: &MachinesInUse<'s>,
     registry: &Registry,
 ) -> Option<Value> {
     let source = registry.find_data_source(&lookup.addr.block.kind)?;
     let host = &lookup.asks.first()?.host;
-    let same_block = wave.iter().filter(|other| other.addr.config() == lookup.addr.config());
-    let siblings: Vec<&Host> =
-        same_block.flat_map(|other| &other.asks).map(|ask| &ask.host).collect();
-    Some(source.expected(&lookup.attrs, machines.expect(host, &siblings)))
+    let sibling = siblings.get(&lookup.addr.config()).copied();
+    Some(source.expected(&lookup.attrs, machines.expect(host, sibling)))
 }
 
 /// Returns the error for an object of which the state says too little. A guess would show changes
@@ -125,17 +139,24 @@ fn needs_host(
 struct RecordedObjects<'s> {
     state: &'s State,
     registry: &'s Registry,
-    footprints: Vec<(&'s InstanceAddr, Footprint)>,
+    /// Only a plan with new objects needs these.
+    owners: OnceCell<Owners<'s>>,
 }
 
 impl<'s> RecordedObjects<'s> {
     fn of(state: &'s State, registry: &'s Registry) -> RecordedObjects<'s> {
-        let mut footprints = Vec::new();
-        for (addr, stored) in &state.objects {
-            let Some(attrs) = stored.value(addr, registry) else { continue };
-            footprints.push((addr, Footprint::of(addr, &attrs, registry)));
-        }
-        RecordedObjects { state, registry, footprints }
+        RecordedObjects { state, registry, owners: OnceCell::new() }
+    }
+
+    fn owners(&self) -> &Owners<'s> {
+        self.owners.get_or_init(|| {
+            let mut owners = Owners::default();
+            for (addr, stored) in &self.state.objects {
+                let Some(attrs) = stored.value(addr, self.registry) else { continue };
+                owners.add(addr, Footprint::of(addr, &attrs, self.registry));
+            }
+            owners
+        })
     }
 
     /// Returns what a refresh is expected to find for an object.
@@ -158,9 +179,8 @@ impl<'s> RecordedObjects<'s> {
     /// Returns the object of the same type that is at the location of a new one.
     fn occupant(&self, new: &Lookup) -> Option<Value> {
         let wanted = Footprint::of(&new.addr, &new.attrs, self.registry);
-        let (addr, _) = self.footprints.iter().find(|(addr, footprint)| {
-            addr.block.kind == new.addr.block.kind && footprint.overlaps(&wanted)
-        })?;
+        let overlapping = self.owners().overlapping(&wanted);
+        let addr = overlapping.filter(|addr| addr.block.kind == new.addr.block.kind).min()?;
         self.state.objects.get(addr)?.value(addr, self.registry)
     }
 }

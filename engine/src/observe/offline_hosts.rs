@@ -1,33 +1,50 @@
 //! Decides which recorded machine a configured host is, or which one a new host resembles.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::observed::Observed;
 use crate::provider::{ExpectedHost, Registry};
 use crate::state::State;
 use crate::value::Text;
-use crate::world::{Host, Machine};
+use crate::world::{ConnectionJson, Host, Machine};
 
 /// The machines that have objects in the state. The others were removed at some time, so their
 /// facts are outdated.
-pub(crate) struct MachinesInUse<'s>(Vec<&'s Machine>);
+#[derive(Default)]
+pub(crate) struct MachinesInUse<'s> {
+    first: Option<&'s Machine>,
+    by_connection: BTreeMap<ConnectionJson, &'s Machine>,
+    by_address: BTreeMap<Text, &'s Machine>,
+    by_name: BTreeMap<&'s str, Vec<&'s Machine>>,
+}
 
 impl<'s> MachinesInUse<'s> {
-    pub fn of(state: &'s State, registry: &Registry) -> MachinesInUse<'s> {
-        let hosts: BTreeSet<Host> = state.hosts(registry).collect();
-        let in_use = state.machines.iter().filter(|machine| hosts.contains(&machine.host()));
-        MachinesInUse(in_use.collect())
+    /// `hosts` are those of the objects in the state.
+    pub fn of(state: &'s State, hosts: &BTreeSet<Host>) -> MachinesInUse<'s> {
+        let mut machines = MachinesInUse::default();
+        for machine in &state.machines {
+            let host = machine.host();
+            if !hosts.contains(&host) {
+                continue;
+            }
+            machines.first.get_or_insert(machine);
+            machines.by_address.entry(host.address()).or_insert(machine);
+            machines.by_connection.entry(host.connection).or_insert(machine);
+            if let Some(name) = machine.name() {
+                machines.by_name.entry(name).or_default().push(machine);
+            }
+        }
+        machines
     }
 
-    /// Returns what to expect of `host`. `siblings` are the other hosts of its block.
-    pub fn expect(&self, host: &Host, siblings: &[&Host]) -> ExpectedHost<'s> {
+    /// Returns what to expect of `host`. `sibling` is the machine of another host of its block.
+    pub fn expect(&self, host: &Host, sibling: Option<&'s Machine>) -> ExpectedHost<'s> {
         if let Some(machine) = self.find(host) {
             return ExpectedHost::Recorded(machine);
         }
         // Control plane nodes and etcd hosts may differ, so the closest relative counts.
-        let predecessor = self.0.iter().copied().find(|machine| machine.name() == Some(&host.name));
-        let sibling = siblings.iter().find_map(|sibling| self.find(sibling));
-        match predecessor.or(sibling).or(self.0.first().copied()) {
+        let predecessor = self.named(&host.name).next();
+        match predecessor.or(sibling).or(self.first) {
             Some(machine) => ExpectedHost::Like(machine),
             None => ExpectedHost::Unknown,
         }
@@ -35,17 +52,20 @@ impl<'s> MachinesInUse<'s> {
 
     /// Finds a host's machine. A real plan goes by the machine ID, which needs a connection. Here,
     /// a host keeps its machine if it keeps its address, or changes only its SSH port.
-    fn find(&self, host: &Host) -> Option<&'s Machine> {
-        let machines = || self.0.iter().copied();
+    pub fn find(&self, host: &Host) -> Option<&'s Machine> {
+        if let Some(machine) = self.by_connection.get(&host.connection) {
+            return Some(machine);
+        }
+        if let Some(machine) = self.by_address.get(&host.address()) {
+            return Some(machine);
+        }
         let connection = Machine::new(host, Text::default()).connection;
-        let has_other_port = |machine: &&Machine| {
-            machine.name() == Some(&host.name)
-                && machine.connection["address"] == connection["address"]
-        };
-        machines()
-            .find(|machine| machine.connection == connection)
-            .or_else(|| machines().find(|machine| machine.host().address() == host.address()))
-            .or_else(|| machines().find(has_other_port))
+        self.named(&host.name)
+            .find(|machine| machine.connection["address"] == connection["address"])
+    }
+
+    fn named(&self, name: &str) -> impl Iterator<Item = &'s Machine> {
+        self.by_name.get(name).into_iter().flatten().copied()
     }
 }
 
@@ -61,9 +81,10 @@ pub(crate) fn configured_hosts(observed: &Observed, registry: &Registry) -> BTre
 
 /// Returns the names of the configured hosts on which the state has no object.
 pub(crate) fn new_hosts(state: &State, observed: &Observed, registry: &Registry) -> Vec<Text> {
-    let machines = MachinesInUse::of(state, registry);
+    let hosts: BTreeSet<Host> = state.hosts(registry).collect();
+    let machines = MachinesInUse::of(state, &hosts);
     // A host without a machine ID has objects, but no machine.
-    let addresses: BTreeSet<Text> = state.hosts(registry).map(|host| host.address()).collect();
+    let addresses: BTreeSet<Text> = hosts.iter().map(Host::address).collect();
     let mut names = Vec::new();
     for host in configured_hosts(observed, registry) {
         if machines.find(&host).is_none() && !addresses.contains(&host.address()) {

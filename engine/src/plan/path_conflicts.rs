@@ -64,7 +64,10 @@ fn check_path_conflicts(plan: &Plan, registry: &Registry, diagnostics: &mut Diag
             continue;
         }
         for step in object.change.steps() {
-            let removed = owners.iter().find(|((host, path), _)| removes_file(step, host, path));
+            let Some(step_host) = &step.host else { continue };
+            let from_host = owners.range((step_host.clone(), String::new())..);
+            let mut on_host = from_host.take_while(|((host, _), _)| host == step_host);
+            let removed = on_host.find(|((host, path), _)| removes_file(step, host, path));
             if let Some(((host, path), owner)) = removed {
                 conflicts.push(Conflict {
                     owner,

@@ -1,6 +1,6 @@
 //! Finds what an object owns on its host, from the queries that observe it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Registry;
 use crate::addr::InstanceAddr;
@@ -83,5 +83,22 @@ impl Footprint {
     /// Returns true if this object owns everything that the other one does.
     pub(crate) fn contains(&self, other: &Footprint) -> bool {
         self.0.is_superset(&other.0)
+    }
+}
+
+/// An index of objects by their footprints.
+#[derive(Default)]
+pub(crate) struct Owners<'a>(BTreeMap<Owned, Vec<&'a InstanceAddr>>);
+
+impl<'a> Owners<'a> {
+    pub fn add(&mut self, addr: &'a InstanceAddr, footprint: Footprint) {
+        for owned in footprint.0 {
+            self.0.entry(owned).or_default().push(addr);
+        }
+    }
+
+    /// Returns the objects that own a part of this footprint. An object may occur several times.
+    pub fn overlapping(&self, footprint: &Footprint) -> impl Iterator<Item = &'a InstanceAddr> {
+        footprint.0.iter().filter_map(|owned| self.0.get(owned)).flatten().copied()
     }
 }

@@ -4,10 +4,12 @@
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
+use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 use serde_json::Value as Json;
 
 use super::State;
 use crate::addr::InstanceAddr;
+use crate::value::Text;
 use crate::world::Machine;
 
 /// Returns the machines in the state, updated with those that responded.
@@ -24,25 +26,24 @@ pub(crate) fn reconnected<'s>(
     state: &'s State,
     responded: &[Machine],
 ) -> (Cow<'s, State>, BTreeSet<InstanceAddr>) {
-    // Pairs of an old and a new connection to the same machine.
-    let mut routes: Vec<(&Json, &Json)> = Vec::new();
+    let still_used: HashSet<&Json> = responded.iter().map(|machine| &machine.connection).collect();
+    let mut current: HashMap<&Text, &Json> = HashMap::default();
+    for machine in responded {
+        current.entry(&machine.id).or_insert(&machine.connection);
+    }
+    // The new connection to a machine, by its old one.
+    let mut routes: HashMap<&Json, &Json> = HashMap::default();
     for recorded in &state.machines {
-        let is_still_used =
-            responded.iter().any(|machine| machine.connection == recorded.connection);
-        if is_still_used {
-            continue;
-        }
-        if let Some(current) = responded.iter().find(|machine| machine.id == recorded.id) {
-            routes.push((&recorded.connection, &current.connection));
+        if !still_used.contains(&recorded.connection)
+            && let Some(connection) = current.get(&recorded.id)
+        {
+            routes.entry(&recorded.connection).or_insert(connection);
         }
     }
     if routes.is_empty() {
         return (Cow::Borrowed(state), BTreeSet::new());
     }
-    let new_connection = |part: &Json| {
-        let (_, new) = routes.iter().find(|(old, _)| *old == part)?;
-        Some(Json::clone(new))
-    };
+    let new_connection = |part: &Json| routes.get(part).map(|new| Json::clone(new));
     let mut next = state.clone();
     let mut changed = BTreeSet::new();
     for (addr, stored) in &mut next.objects {

@@ -1,7 +1,7 @@
 //! Handles machines whose connection settings changed, that no longer exist, or whose upgrade
 //! resumes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::Planner;
 use crate::addr::InstanceAddr;
@@ -36,9 +36,12 @@ fn is_written(removal: &Step, steps: &[Step]) -> bool {
 
 /// Refuses two hosts that are the same machine, because its failure would stop two members.
 pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
-    for (index, machine) in machines.iter().enumerate() {
-        let is_same = |other: &&Machine| other.id == machine.id && other.name() != machine.name();
-        let Some(other) = machines[..index].iter().find(is_same) else { continue };
+    let mut by_id: BTreeMap<&str, Vec<&Machine>> = BTreeMap::new();
+    for machine in machines {
+        let with_same_id = by_id.entry(&machine.id).or_default();
+        with_same_id.push(machine);
+        let has_other_name = |other: &&&Machine| other.name() != machine.name();
+        let Some(other) = with_same_id.iter().find(has_other_name) else { continue };
         // Offline, the ID of a new machine is made up from its address, and must not be blamed.
         let address = machine.host().address();
         if address == other.host().address() {

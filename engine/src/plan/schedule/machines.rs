@@ -10,7 +10,7 @@ impl Scheduler<'_> {
         for prerequisite in &planning.prerequisites {
             let Some(job) = self.node_of(prerequisite.job) else { continue };
             let Some(needed) = self.node_of(prerequisite.needs) else { continue };
-            self.insert_into_chain(job, &[needed]);
+            self.wait_if_possible(job, needed);
         }
     }
 
@@ -34,12 +34,19 @@ impl Scheduler<'_> {
             }
             for later in &turn.precedes {
                 let Some(later) = self.node_of(*later) else { continue };
-                self.insert_into_chain(later, &[jobs[position]]);
+                self.wait_if_possible(later, jobs[position]);
             }
             for earlier in &turn.follows {
                 let Some(earlier) = self.node_of(*earlier) else { continue };
-                self.insert_into_chain(jobs[position], &[earlier]);
+                self.wait_if_possible(jobs[position], earlier);
             }
+        }
+    }
+
+    /// Makes `job` wait for `on`, unless that would be a cycle.
+    fn wait_if_possible(&mut self, job: usize, on: usize) {
+        if !self.graph.depends_on(on, job) {
+            self.graph.add_dependency(job, on);
         }
     }
 

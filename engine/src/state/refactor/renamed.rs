@@ -26,6 +26,11 @@ pub(crate) fn renamed(
     wanted: &BTreeMap<InstanceAddr, Value>,
     registry: &Registry,
 ) -> BTreeMap<InstanceAddr, InstanceAddr> {
+    let is_gone = |addr: &&InstanceAddr| !wanted.contains_key(*addr) && addr.deposed.is_none();
+    // The footprints of many new objects take long to find, and would match nothing.
+    if !state.objects.keys().any(|addr| is_gone(&addr)) {
+        return recounted(state, wanted);
+    }
     let new = wanted.iter().filter(|(addr, _)| !state.objects.contains_key(*addr));
     let new =
         new.filter_map(|(addr, attrs)| Some((footprint(addr, attrs, registry)?, addr.clone())));
@@ -33,7 +38,6 @@ pub(crate) fn renamed(
     if new.is_empty() {
         return recounted(state, wanted);
     }
-    let is_gone = |addr: &&InstanceAddr| !wanted.contains_key(*addr) && addr.deposed.is_none();
     let successor = |addr: &InstanceAddr| {
         let owned = stored_footprint(state, registry, addr)?;
         Some((new.remove(&owned)?, addr.clone()))

@@ -27,7 +27,7 @@ use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
     MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges, Worker,
 };
-use quorate_engine::value::Value;
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
@@ -74,6 +74,7 @@ impl Machines for RollingMachines {
             clusters: &clusters,
             existing: &existing,
             static_pod_hosts: static_pod_hosts(plan),
+            new_machines: removal::setups(plan).map(|(_, host)| host.address()).collect(),
             workers: Workers::of(plan.stored),
             turns: Vec::new(),
             requests: BTreeMap::new(),
@@ -171,6 +172,8 @@ struct RolloutPlanner<'a> {
     existing: &'a ExistingNodes,
     /// The hosts whose kubelet runs an etcd member.
     static_pod_hosts: Vec<Host>,
+    /// The addresses of the machines that the plan sets up as nodes.
+    new_machines: BTreeSet<Text>,
     workers: Workers,
     turns: Vec<(TurnKind, MachineTurn)>,
     /// By the name of the cluster.

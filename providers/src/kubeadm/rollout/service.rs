@@ -38,7 +38,7 @@ impl<'a> RolloutPlanner<'a> {
     pub(super) fn restart_runtime(&mut self, runtime: &ObjectChange<'_>) {
         let Some(host) = runtime.after.and_then(Host::of_object) else { return };
         // The machine gets its kubelet only later, so there is no node to wait for.
-        if super::removal::setups(self.plan).any(|(_, new)| new.address() == host.address()) {
+        if self.new_machines.contains(&host.address()) {
             return;
         }
         self.restart_service(runtime);

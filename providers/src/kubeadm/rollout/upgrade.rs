@@ -9,6 +9,8 @@
 //! object has only one job. The first two parts therefore run in the job of the `kubeadm_cluster`,
 //! which all nodes wait for, and which ends by capturing the new version.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
@@ -21,7 +23,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, is_on, kind, removal, rollout_of, soak};
+use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of, soak};
 use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -219,12 +221,14 @@ impl<'a> RolloutPlanner<'a> {
         rollout: &KubernetesRollout,
         nodes: &mut Vec<UpgradingNode<'_>>,
     ) {
+        let mut repaired = BTreeSet::new();
+        for object in &self.plan.objects {
+            if kind(object).starts_with("kubeadm_") && changes_hosts(object) {
+                repaired.extend(object.after.and_then(Host::of_object).map(|host| host.address()));
+            }
+        }
         let is_repaired = |node: &mut UpgradingNode<'_>| {
-            let mut own = self.plan.objects.iter().filter(|object| {
-                kind(object).starts_with("kubeadm_")
-                    && object.after.is_some_and(|after| is_on(after, &node.machine.host))
-            });
-            node.needs_upgrade() && own.any(changes_hosts)
+            node.needs_upgrade() && repaired.contains(&node.machine.host.address())
         };
         let deferred: Vec<_> = nodes.extract_if(.., is_repaired).collect();
         if !deferred.is_empty() {

@@ -4,7 +4,7 @@
 //! brings back what the node has run with. Its failure says nothing about the other nodes, and a
 //! compromised worker can cause both the repair and the failure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::Job;
@@ -42,13 +42,13 @@ pub(super) fn among(objects: &StoredObjects<'_>) -> Vec<Worker> {
 
 /// The workers of a plan, and what the state has of the objects that can disrupt them.
 pub(super) struct Workers {
-    hosts: Vec<Host>,
+    hosts: BTreeSet<Host>,
     recorded: BTreeMap<InstanceAddr, Value>,
 }
 
 impl Workers {
     pub fn of(stored: &StoredObjects<'_>) -> Workers {
-        let hosts: Vec<Host> = among(stored).into_iter().map(|worker| worker.host).collect();
+        let hosts: BTreeSet<Host> = among(stored).into_iter().map(|worker| worker.host).collect();
         let kinds = ["host_package", "kubeadm_node", "systemd_service"];
         let recorded = if hosts.is_empty() { Vec::new() } else { stored(&kinds) };
         Workers { hosts, recorded: recorded.into_iter().collect() }
@@ -94,29 +94,33 @@ fn has_same_settings(recorded: &Value, planned: &Value) -> bool {
 impl RolloutPlanner<'_> {
     /// Returns the jobs on workers whose failure must stop no other machine.
     pub(super) fn contained_jobs(&self) -> Vec<Job> {
+        let successors = self.hosts_that_take_pods_of_leaving_workers();
+        let disrupting: HashSet<Job> = self.turns.iter().map(|(_, turn)| turn.job).collect();
+        let upgrades = self.turns.iter().filter(|(kind, _)| *kind == TurnKind::Upgrade);
+        let upgrades: HashSet<Job> = upgrades.map(|(_, turn)| turn.job).collect();
         let mut jobs = Vec::new();
         for object in &self.plan.objects {
             let Some((job, _)) = object.apply else { continue };
             let Some(host) = self.workers.host_of(object) else { continue };
-            if self.takes_pods_of_leaving_worker(&host) {
+            if successors.contains(&host) || upgrades.contains(&job) {
                 continue;
             }
-            let mut turns = self.turns.iter().filter(|(_, turn)| turn.job == job).peekable();
-            let disrupts = turns.peek().is_some();
-            let is_upgrade = turns.any(|(kind, _)| *kind == TurnKind::Upgrade);
-            if !disrupts || (self.workers.is_repair(object) && !is_upgrade) {
+            if !disrupting.contains(&job) || self.workers.is_repair(object) {
                 jobs.push(job);
             }
         }
         jobs
     }
 
-    /// Returns true if the drain of a worker counts on the join of this host.
-    fn takes_pods_of_leaving_worker(&self, host: &Host) -> bool {
-        self.clusters.iter().any(|rollout| {
+    /// Returns the hosts on whose joins the drain of a worker counts.
+    fn hosts_that_take_pods_of_leaving_workers(&self) -> BTreeSet<&Host> {
+        let mut hosts = BTreeSet::new();
+        for rollout in self.clusters {
             let mut workers = rollout.cluster.nodes.iter().filter(|node| !node.is_control_plane);
-            rollout.joining.iter().any(|node| node.host == *host)
-                && workers.any(|node| rollout.leaving.contains(&node.name))
-        })
+            if workers.any(|node| rollout.leaving.contains(&node.name)) {
+                hosts.extend(rollout.joining.iter().map(|node| &node.host));
+            }
+        }
+        hosts
     }
 }
