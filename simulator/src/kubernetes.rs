@@ -311,7 +311,8 @@ impl Inner {
             ["readyz", ..] => Some(json!("ok")),
             ["nodes", ..] => Some(self.page_of_nodes(parameters)),
             [name, "nodes", ..] => {
-                self.node_objects().into_iter().find(|node| node["metadata"]["name"] == name)
+                let nodes = self.selected_node_objects(|other| other == name);
+                nodes.into_iter().find(|node| node["metadata"]["name"] == name)
             }
             ["pods", ..] if !parameters.contains("fieldSelector") => {
                 Some(json!({ "items": self.kubernetes.objects.pods() }))
@@ -339,8 +340,9 @@ impl Inner {
     fn page_of_nodes(&self, parameters: &str) -> Json {
         let parameter = |name: &str| parameters.split('&').find_map(|pair| pair.strip_prefix(name));
         let number = |name: &str| parameter(name).and_then(|text| text.parse::<usize>().ok());
-        let mut nodes = self.node_objects();
-        if let Some(name) = parameter("fieldSelector=metadata.name%3D") {
+        let wanted = parameter("fieldSelector=metadata.name%3D");
+        let mut nodes = self.selected_node_objects(|name| wanted.is_none_or(|only| only == name));
+        if let Some(name) = wanted {
             nodes.retain(|node| node["metadata"]["name"] == name);
         }
         let start = number("continue=").unwrap_or(0);
@@ -350,11 +352,20 @@ impl Inner {
     }
 
     pub(super) fn node_objects(&self) -> Vec<Json> {
+        self.selected_node_objects(|_| true)
+    }
+
+    /// Skips the registered nodes whose names are not selected. Every node reads its own object, so
+    /// building all objects each time would dominate the benchmark of a large cluster.
+    fn selected_node_objects(&self, is_selected: impl Fn(&str) -> bool) -> Vec<Json> {
         const SILENT: (&str, &str) = ("Unknown", "Kubelet stopped posting node status.");
         let faults = &self.kubernetes;
         let reporting = if faults.lacks_cni { ("False", NO_NETWORK) } else { ("True", "") };
         let mut objects = Vec::new();
         for (host, node) in faults.registered() {
+            if !is_selected(&node.name) {
+                continue;
+            }
             let is_cut_off =
                 faults.proxies.addresses(host).is_some() && !self.endpoint_answers(host);
             let ready = if !node.has_kubelet || self.dead.contains(host) || is_cut_off {

@@ -4,7 +4,7 @@
 //! rules refuse a plan because of what a host reports, and none of them has to know that. The plan
 //! is made again instead, with that worker as a missing host, which delays only itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::addr::{InstanceAddr, Key};
@@ -131,11 +131,15 @@ pub(super) fn refuse_borrowed_ids(
     diagnostics: &mut Diagnostics,
 ) {
     let reported = observed.machines(&inputs.registry);
+    let mut by_host = BTreeMap::new();
+    for machine in &reported {
+        by_host.entry(machine.host()).or_insert(machine);
+    }
+    let known: BTreeSet<(Host, &Text)> =
+        state.machines.iter().map(|machine| (machine.host(), &machine.id)).collect();
     for worker in state.workers(&inputs.registry) {
-        let Some(own) = reported.iter().find(|machine| machine.host() == worker.host) else {
-            continue;
-        };
-        if state.machines.iter().any(|known| known.host() == worker.host && known.id == own.id) {
+        let Some(own) = by_host.get(&worker.host) else { continue };
+        if known.contains(&(worker.host.clone(), &own.id)) {
             continue;
         }
         let mut others = state.machines.iter().chain(&reported);
