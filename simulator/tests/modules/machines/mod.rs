@@ -9,6 +9,7 @@ mod reboots;
 mod registration;
 mod removals;
 mod runtime;
+mod scale;
 mod shared;
 mod simulation;
 mod soak;
