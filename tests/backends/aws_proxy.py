@@ -5,12 +5,13 @@ import http.server
 import os
 import ssl
 import sys
+from pathlib import Path
 
 
 class S3(http.server.BaseHTTPRequestHandler):
     def do_HEAD(self):
         self.send_response(301)
-        self.send_header("x-amz-bucket-region", open("region").read())
+        self.send_header("x-amz-bucket-region", Path("region").read_text())
         self.send_header("Content-Length", "0")
         self.end_headers()
 
