@@ -161,7 +161,7 @@ impl World {
             .unwrap_or_default()
             .split_whitespace()
             .filter(|of| of.ends_with(":2379"));
-        let urls = Some(Vec::from_iter(urls).join(",")).filter(|_| verb == "init");
+        let urls = (verb == "init").then(|| Vec::from_iter(urls).join(","));
         let manifest =
             format!("--etcd-servers={}\n", urls.as_deref().unwrap_or("https://10.0.0.6:2379"));
         files.push(("manifests/kube-apiserver.yaml".to_owned(), manifest));

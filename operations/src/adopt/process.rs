@@ -57,7 +57,8 @@ pub(crate) async fn running(look: &dyn Look, host: &Host) -> Result<Option<Proce
     // Only the spelling of paths depends on the manifest, so it may be unreadable.
     let manifest = ask_one(look, host, file(MANIFEST)).await.ok();
     let manifest = text(manifest.as_ref()).unwrap_or_default();
-    let processes = texts.chunks_exact(FILES.len()).filter_map(|texts| {
+    let (texts, _) = texts.as_chunks::<{ FILES.len() }>();
+    let processes = texts.iter().filter_map(|texts| {
         let process = Process::read(&texts[0], &texts[1], &texts[2])?;
         let mounts =
             Mounts { own: texts[3].clone(), host: host_mounts.clone(), manifest: manifest.clone() };

@@ -30,7 +30,7 @@ const MAX_MESSAGE_LEN: usize = 8000;
 #[derive(Clone)]
 enum Lie {
     /// The reply to a query on its host.
-    Reply(Query, Reply),
+    Reply(Query, Box<Reply>),
     /// A field of its Node object, by JSON pointer.
     Field(&'static str, Json),
 }
@@ -141,7 +141,7 @@ async fn all_lies() -> Vec<Lie> {
     for query in queries {
         let truth = run.cluster.bench.hosts.ask(host, vec![query.clone()]).await.unwrap().remove(0);
         let replies = false_replies(&query, &truth).into_iter().filter(|reply| *reply != truth);
-        lies.extend(replies.map(|reply| Lie::Reply(query.clone(), reply)));
+        lies.extend(replies.map(|reply| Lie::Reply(query.clone(), Box::new(reply))));
     }
     lies
 }
@@ -172,7 +172,7 @@ async fn check_lie(lie: Lie) -> Result<(), String> {
     let cluster = &run.cluster;
     cluster.simulation.kubernetes(|faults| match lie {
         Lie::Reply(query, reply) => {
-            faults.replies.push((LIAR, json!(query).to_string().leak(), reply))
+            faults.replies.push((LIAR, json!(query).to_string().leak(), *reply))
         }
         Lie::Field(pointer, value) => faults.forged.push((LIAR, pointer, value)),
     });

@@ -176,8 +176,8 @@ async fn cluster_is_not_destroyed_under_running_api_servers() {
         Box::pin(async move {
             run.add_control_planes(7..9).await?;
             assert_refused(run, Goal::Destroy.into(), "move kube-apiserver.yaml out").await?;
-            for host in 7..9 {
-                run.hosts[host].world().files.remove(API_SERVER);
+            for host in &run.hosts[7..9] {
+                host.world().files.remove(API_SERVER);
             }
             let destroyed = run.bench.attempt(&run.hcl(), Goal::Destroy.into(), true).await?;
             assert!(destroyed.1.unwrap().is_complete());
