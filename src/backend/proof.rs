@@ -9,7 +9,8 @@ use super::holder;
 use super::store_errors::state_failed;
 use crate::process::context::{Context, Stop};
 
-/// Refuses a remote backend without a lock. Two runs that each keep a quorum could together stop it.
+/// Refuses a remote backend without a lock. Two runs that each keep a quorum could together stop
+/// it.
 pub fn require_lock(backend: &dyn Backend) -> Result<(), Diagnostic> {
     if backend.has_lock_on_server() {
         return Ok(());

@@ -26,8 +26,8 @@ pub fn create(context: &mut Context, settings: &Settings) -> Result<(), Stop> {
     KeyFile::for_local_state(key).save(context)
 }
 
-/// Replaces the key, because a former recipient knows it or a new one does not. Returns the new one,
-/// or `None` if the user is no recipient and so must not create it.
+/// Replaces the key, because a former recipient knows it or a new one does not. Returns the new
+/// one, or `None` if the user is no recipient and so must not create it.
 pub fn replace(context: &mut Context, ring: &Keyring) -> Result<Option<Signing>, Stop> {
     if !ring.can_decrypt() {
         return Ok(None);

@@ -1,4 +1,5 @@
-//! Re-encrypts and signs the kept copies again, after the recipients or the signing key have changed.
+//! Re-encrypts and signs the kept copies again, after the recipients or the signing key have
+//! changed.
 //!
 //! The earlier copies have the keys to earlier snapshots. They must stay usable for those who are
 //! recipients now, and stop being readable for those who are not.

@@ -67,8 +67,8 @@ pub trait Backend: Debug + Send + Sync {
         false
     }
 
-    /// Replaces the lock that this process holds with itself, in the way that the state is replaced.
-    /// Does nothing if the backend has no such test.
+    /// Replaces the lock that this process holds with itself, in the way that the state is
+    /// replaced. Does nothing if the backend has no such test.
     ///
     /// # Errors
     /// Fails if the server could not replace the state either.

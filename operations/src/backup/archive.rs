@@ -47,8 +47,8 @@ impl ArchiveName<'_> {
     }
 }
 
-/// Returns true if a file is encrypted with age. The content decides, because a name can be changed.
-/// Whoever reads the file next reports why it is unreadable.
+/// Returns true if a file is encrypted with age. The content decides, because a name can be
+/// changed. Whoever reads the file next reports why it is unreadable.
 pub fn is_encrypted(file: &File) -> bool {
     let mut head = [0; AGE_MAGIC.len()];
     file.read_exact_at(&mut head, 0).is_ok() && head == AGE_MAGIC

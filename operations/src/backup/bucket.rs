@@ -155,7 +155,8 @@ mod client {
             builder
         }
 
-        /// Asks AWS for the bucket's region. Returns `None` for a missing bucket or another provider.
+        /// Asks AWS for the bucket's region. Returns `None` for a missing bucket or another
+        /// provider.
         ///
         /// # Errors
         /// Fails with the reason, as the end of a sentence, if AWS does not answer.

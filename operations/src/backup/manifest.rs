@@ -22,8 +22,8 @@ pub struct Manifest {
 }
 
 impl Manifest {
-    /// Describes a backup on the operator's computer. Its `name` is no URL, so it would not pass for
-    /// an upload if it were put into a bucket.
+    /// Describes a backup on the operator's computer. Its `name` is no URL, so it would not pass
+    /// for an upload if it were put into a bucket.
     pub(super) fn of_local_backup(
         name: &str,
         cluster_id: &str,

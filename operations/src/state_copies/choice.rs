@@ -126,8 +126,8 @@ impl<'a> Chosen<'a> {
     }
 }
 
-/// Returns the address and the SHA-256 fingerprint of each CA in a state. They are computed from the
-/// certificates, because a forged state can claim any fingerprint.
+/// Returns the address and the SHA-256 fingerprint of each CA in a state. They are computed from
+/// the certificates, because a forged state can claim any fingerprint.
 pub fn ca_fingerprints(state: &State, registry: &Registry) -> BTreeSet<(String, String)> {
     let mut fingerprints = BTreeSet::new();
     for (addr, stored) in &state.objects {

@@ -59,7 +59,8 @@ pub enum OpenError {
 }
 
 impl StateCopy {
-    /// Encrypts and signs a state at the Unix time `saved`. `hosts` are the addresses of its members.
+    /// Encrypts and signs a state at the Unix time `saved`. `hosts` are the addresses of its
+    /// members.
     ///
     /// # Errors
     /// Fails if a recipient is invalid, or if `signing` lacks the private key.

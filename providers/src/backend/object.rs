@@ -276,7 +276,8 @@ fn is_denied(error: &Error) -> bool {
     matches!(error, Error::PermissionDenied { .. } | Error::Unauthenticated { .. })
 }
 
-/// True if the server has not judged the request. `object_store` has the status only in its message.
+/// True if the server has not judged the request. `object_store` has the status only in its
+/// message.
 fn is_outage(error: &Error) -> bool {
     let first: &(dyn std::error::Error + 'static) = error;
     let mut causes = std::iter::successors(Some(first), |&cause| cause.source());

@@ -1,4 +1,5 @@
-//! The fields of a `KubeletConfiguration`, and their types. (k8s.io/kubelet, config/v1beta1/types.go)
+//! The fields of a `KubeletConfiguration`, and their types. (k8s.io/kubelet,
+//! config/v1beta1/types.go)
 //!
 //! The list is that of one release. A field that an older one lacks, and a wrong name below the top
 //! level, are found by that release's kubeadm, before any kubelet gets them.

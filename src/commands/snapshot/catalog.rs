@@ -49,7 +49,8 @@ const WOULD_DELETE_ALL: &str = "Restoring such a snapshot would delete every obj
 const UPLOAD_TIME: i64 = 7200;
 
 /// The stored size in bytes up to which `latest` reads a snapshot to see if it has Kubernetes
-/// objects. A larger one is not from an unused cluster, and a second download would delay a restore.
+/// objects. A larger one is not from an unused cluster, and a second download would delay a
+/// restore.
 const MAX_SEARCHED_SIZE: u64 = 16_000_000;
 
 /// A snapshot in a verified local file.
@@ -250,8 +251,8 @@ impl<'a> Catalog<'a> {
         Ok(is_behind.then(|| format!("{source} is unconfirmed, and behind an older snapshot.")))
     }
 
-    /// Returns true if a snapshot is known to have no Kubernetes objects. One that cannot be read is
-    /// not passed over: fetching it reports why.
+    /// Returns true if a snapshot is known to have no Kubernetes objects. One that cannot be read
+    /// is not passed over: fetching it reports why.
     async fn lacks_kubernetes(&mut self, entry: &CatalogEntry, identity: &LocalIdentity) -> bool {
         if entry.size > MAX_SEARCHED_SIZE {
             return false;

@@ -1,5 +1,5 @@
-//! Decrypts the `.db.gz.age` files that are given by their path, here or on a host. Unlike an object
-//! in a bucket, such a file may have been copied anywhere, so its location is not checked.
+//! Decrypts the `.db.gz.age` files that are given by their path, here or on a host. Unlike an
+//! object in a bucket, such a file may have been copied anywhere, so its location is not checked.
 
 use std::fs::File;
 use std::io::{self, Seek as _};

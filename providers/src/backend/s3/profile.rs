@@ -1,7 +1,7 @@
 //! Gets the access key of an AWS profile.
 //!
-//! A key in the files is read directly. Single sign-on, roles and credential helpers are left to the
-//! AWS CLI, which has the user's sessions. The files are described in
+//! A key in the files is read directly. Single sign-on, roles and credential helpers are left to
+//! the AWS CLI, which has the user's sessions. The files are described in
 //! <https://docs.aws.amazon.com/sdkref/latest/guide/file-format.html>.
 
 use std::collections::BTreeMap;

@@ -25,8 +25,9 @@ const MIN_MEMORY_MIB: u32 = 1700;
 /// What kubeadm requires with either version of cgroups (k8s.io/system-validators:
 /// `DefaultSysSpec`).
 const CGROUP_CONTROLLERS: [&str; 4] = ["cpu", "cpuset", "memory", "pids"];
-/// Beside the system, a node has its images and two copies of the binaries, and a control plane node
-/// up to 1.1 GB of audit log and the snapshots. The kubelet wants 15% of the disk to stay free.
+/// Beside the system, a node has its images and two copies of the binaries, and a control plane
+/// node up to 1.1 GB of audit log and the snapshots. The kubelet wants 15% of the disk to stay
+/// free.
 const SMALL_DISK_GIB: u32 = 12;
 /// The commands of `host_kernel`, each with its package for apt and for dnf.
 const KERNEL_TOOLS: [(&str, &str, &str); 3] = [

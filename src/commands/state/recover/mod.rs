@@ -42,8 +42,8 @@ const USE_COPY: Question = Question {
 #[derive(Clone, Debug, ClapArgs)]
 #[command(mut_arg("input", switch))]
 pub struct RecoverArgs {
-    /// Skip the prompt. Give the ID of the copy to use or, if none can be decrypted, the name of the
-    /// etcd cluster to import, such as module.etcd.
+    /// Skip the prompt. Give the ID of the copy to use or, if none can be decrypted, the name of
+    /// the etcd cluster to import, such as module.etcd.
     #[arg(long, value_name = "ID|NAME")]
     pub confirm: Option<String>,
     /// Values of input variables.

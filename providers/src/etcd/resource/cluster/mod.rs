@@ -84,8 +84,8 @@ attributes! {
         /// The bucket that the hosts upload snapshots to. Used by `quorate snapshot list` and
         /// `quorate restore`.
         optional snapshots_s3: Option<S3> = None,
-        /// True if a command copies the snapshots off the hosts. With neither this nor a bucket, and
-        /// with a local state, `quorate apply` keeps backups on the operator's computer.
+        /// True if a command copies the snapshots off the hosts. With neither this nor a bucket,
+        /// and with a local state, `quorate apply` keeps backups on the operator's computer.
         optional snapshots_copied: Option<bool> = None,
         /// The directory on a member's host for a snapshot before a new etcd version, user or data
         /// directory, and before `destroy`. By default, none is taken.
