@@ -263,6 +263,12 @@ class OpenFiles(Workspace):
 
 
 class Operator(Workspace):
+    def test_apply_that_is_not_approved_leaves_no_connection_open(self):
+        self.configure(2)
+        self.quorate("apply -input=false", 1)
+        find_ssh = ["pgrep", "-f", f"{self.dir}/config"]
+        wait_until(lambda: subprocess.run(find_ssh, check=False).returncode == 1, "ssh has ended")
+
     def test_plan_works_in_a_read_only_directory_and_apply_changes_nothing(self):
         self.configure(1)
         self.quorate("apply -auto-approve", 0)

@@ -49,12 +49,13 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A shell on a host, reached over SSH.
 pub struct SshShell {
-    connector: Arc<Connector>,
     scripts: Scripts,
     command: String,
     reader_command: String,
     link: Mutex<LinkState>,
     lock: Mutex<Option<Lock>>,
+    /// Dropped last. It deletes the sockets, without which ssh could not be told to exit.
+    connector: Arc<Connector>,
 }
 
 /// The host lock, which a task holds until `end` fires.
