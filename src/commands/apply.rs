@@ -17,6 +17,7 @@ use quorate_engine::preflight::certificate_start::LaggingHost;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
 
+use super::state::recover;
 use crate::args::WorkArgs;
 use crate::backend::audit;
 use crate::backend::store_errors::state_failed;
@@ -76,6 +77,7 @@ pub fn run(context: &mut Context, args: &ApplyArgs, command: Command) -> Result<
     let goal = if command == Command::Destroy { Goal::Destroy } else { Goal::Converge };
     let options = args.work.plan_options(goal)?;
     let mut session = Session::open_for(context, &args.work.variables, options.goal)?;
+    recover::refuse_lost(context, &session, options.goal)?;
     let (runtime, interrupts) =
         runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
     let mut locked = session.lock_for(context, command.name(), &args.work)?;

@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 
 use super::Workspace;
 use super::client_certificates::SYSTEMD;
-use super::saved::{path, refused, succeeds};
+use super::saved::{path, refused, succeeds, text};
 use super::unreachable_hosts::applied;
 
 const STATE: &str = "quorate.state.json";
@@ -49,6 +49,34 @@ fn cleaned_directory_gets_its_state_back() {
     succeeds(&workspace, "quorate plan -detailed-exitcode");
     succeeds(&workspace, "quorate cert issue app");
     assert!(refused(&workspace, "quorate state recover", 1).contains("never overwrites"));
+}
+
+#[test]
+fn lost_hosts_get_no_empty_cluster_while_this_computer_has_their_state() {
+    let workspace = applied(SYSTEMD);
+    lose_state(&workspace);
+    fs::remove_dir_all(path(&workspace, "hosts")).unwrap();
+    for command in ["quorate plan", "quorate apply -auto-approve"] {
+        let why = refused(&workspace, command, 1);
+        assert!(why.contains("State is missing") && why.contains("restore latest"), "{why}");
+    }
+    assert!(text(&workspace.run("quorate snapshot list")).contains("quorate state recover"));
+    fs::remove_file(path(&workspace, KEY)).unwrap();
+    succeeds(&workspace, "quorate apply -auto-approve");
+
+    succeeds(&workspace, "quorate destroy -auto-approve");
+    lose_state(&workspace);
+    succeeds(&workspace, "quorate plan");
+}
+
+#[test]
+fn recovery_does_not_make_a_copy_look_recent() {
+    let workspace = applied(SYSTEMD);
+    let read = || fs::read(&copies(&workspace)[0]).unwrap();
+    let before = read();
+    lose_state(&workspace);
+    succeeds(&workspace, "quorate state recover");
+    assert!(read() == before);
 }
 
 #[test]

@@ -10,6 +10,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Plan;
 use quorate_engine::scope::Goal;
 
+use super::state::recover;
 use crate::args::WorkArgs;
 use crate::backend::PLAN;
 use crate::files::plan_file;
@@ -55,6 +56,7 @@ pub fn run(context: &mut Context, args: &PlanArgs) -> Result<Exit, Stop> {
         return offline_plan::run(context, args, &options, &reporter);
     }
     let session = Session::open_for(context, &args.work.variables, options.goal)?;
+    recover::refuse_lost(context, &session, options.goal)?;
     let (runtime, _interrupts) =
         runtime(context.held_lock(Some(context.locks.clone())), session.hosts.clone())?;
     let locked = session.open_state(context, PLAN, Access::Read, args.work.lock_timeout())?;

@@ -82,6 +82,17 @@ impl<'a> Catalog<'a> {
         Catalog { context, hosts, state, members: members(state), clusters }
     }
 
+    /// Says that an empty list proves nothing, if there is no state to find the backups with.
+    pub fn warn_without_state(&mut self) {
+        if !self.state.objects.is_empty() || !self.state.history.is_empty() {
+            return;
+        }
+        let detail = "There is no state, so the hosts and this computer were not searched.";
+        let help = help!("If the state is lost, run: {}", Quorate::StateRecover);
+        let warning = Diagnostic::warning("Snapshots may be missing", detail).help(help);
+        self.context.diagnostics.push(warning);
+    }
+
     /// Lists the snapshots on a cluster's hosts. An unreachable host is only a warning.
     pub async fn on_hosts(&mut self, cluster: &Places) -> Vec<CatalogEntry> {
         let Some(location) = SnapshotLocation::of(&cluster.object) else { return Vec::new() };
@@ -191,6 +202,9 @@ impl<'a> Catalog<'a> {
         }
         self.context.diagnostics.extend_with(skipped_warning(&skipped, CHECK_WRITERS));
         self.context.diagnostics.extend_with(skipped_warning(&empty, WOULD_DELETE_ALL));
+        if entries.is_empty() {
+            self.warn_without_state();
+        }
         let detail = "Found no snapshot that is complete and can be trusted.";
         let candidates = Candidates { entries: &entries, record };
         let found = candidates.newest().ok_or_else(|| not_found(detail))?;

@@ -194,6 +194,7 @@ fn list(context: &mut Context) -> Result<Exit, Stop> {
     let state = &peek(context)?;
     with_hosts(None, async |hosts, _| {
         let mut catalog = Catalog::of_dir(context, hosts, state);
+        catalog.warn_without_state();
         let mut has_listed = false;
         for cluster in &catalog.clusters.clone() {
             let mut entries = catalog.on_this_computer(cluster);

@@ -11,7 +11,7 @@ use clap::Args as ClapArgs;
 use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Env as _;
-use quorate_engine::scope::configured_values;
+use quorate_engine::scope::{Goal, configured_values};
 use quorate_engine::state::{Backend, LockedState, Overwrite, Signing};
 use quorate_engine::world::Host;
 use quorate_operations::backup::bucket::Bucket;
@@ -77,8 +77,13 @@ pub fn run(context: &mut Context, args: &RecoverArgs) -> Result<Exit, Stop> {
             if id.is_none() {
                 confirm(context, &chosen, args.input)?;
             }
+            // A new copy makes the next recovery repeat a choice that needed a person. Otherwise,
+            // it would only make an old state look recent.
+            let was_doubtful = !chosen.doubts.is_empty();
             let locked = write(context, backend, *chosen, args.lock.lock_timeout)?;
-            state_copies::keep(context, &locked);
+            if was_doubtful {
+                state_copies::keep(context, &locked);
+            }
             let advice = help!("To compare it with the hosts, run: {}", Quorate::Plan);
             context.ui.last_page().advise(advice)?;
             Ok(Exit::Success)
@@ -131,6 +136,51 @@ pub fn before_restore(
             Ok(())
         }
     }
+}
+
+/// Refuses to plan without a local state while this computer has a copy of it.
+///
+/// Reinstalled hosts look like those of a new cluster. An apply would create an empty one, whose
+/// copies and snapshots would then be taken for the latest.
+pub fn refuse_lost(context: &mut Context, session: &Session, goal: Goal) -> Result<(), Stop> {
+    let config = &session.inputs.config;
+    // An import creates no cluster, and is the other way to replace a lost state.
+    let has_imports = config.modules.values().any(|module| !module.imports.is_empty());
+    if goal != Goal::Converge || config.settings.backend.is_some() || has_imports {
+        return Ok(());
+    }
+    let Some(directory) = state_copies::local_storage(&context.environment) else { return Ok(()) };
+    if backend::of_config(context, None)?.read()?.is_some() {
+        return Ok(());
+    }
+    let configured = configured_values(&session.inputs, &session.config_graph);
+    let hosts = member_hosts(configured, &session.inputs.registry);
+    let addresses: BTreeSet<_> = hosts.iter().map(Host::address).collect();
+    if addresses.is_empty() {
+        return Ok(());
+    }
+    let verifier = signing::verifier_of_copies()?;
+    let search = async |_: &_, _: &mut _| Ok(Search::of(&[directory], &verifier, &addresses).await);
+    let mut found = with_hosts(None, search)?.found;
+    found.retain(|found| found.is_verified && !found.is_of_other_hosts);
+    rank(&mut found);
+    match choose(&found, None, |copy| copy.open(|sealed| session.identity.unseal(sealed))) {
+        Choice::Recover(_) => Err(state_is_lost().into()),
+        _ => Ok(()),
+    }
+}
+
+fn state_is_lost() -> Diagnostic {
+    let detail = "This directory has no state, but this computer has a copy of the state of a cluster \
+                  on these hosts. Nothing was changed.";
+    let help = help!(
+        "If that state is in another directory, run Quorate there. To get it back, run `{}`. If the \
+         hosts are lost too, run `{}`.\nTo create a new, empty cluster instead, delete \
+         quorate.signing-key, which ties this configuration to the copy.",
+        Quorate::StateRecover,
+        Quorate::Restore.with("latest")
+    );
+    Diagnostic::error("State is missing", detail).help(help)
 }
 
 /// Fails if there is a state, even a damaged one. It may be newer than any copy.
