@@ -134,7 +134,15 @@ fn set_everywhere(json: &mut Json, name: &str, value: &Json) {
     }
 }
 
-/// The machines are gone, which an `ssh` imitates that reaches nothing.
+/// Returns the variables for the recorded cluster's operator, whose `ssh` reaches nothing.
+pub fn with_lost_machines(workspace: &Workspace) -> String {
+    let ssh = path(workspace, "ssh");
+    fs::write(&ssh, "#!/bin/sh\necho 'ssh: connect to host: No route to host' >&2\nexit 255\n")
+        .unwrap();
+    fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
+    format!("PATH={} {AS_RECORDED}", path(workspace, "").display())
+}
+
 #[test]
 fn latest_of_kubernetes_has_objects_even_if_a_restore_has_superseded_its_cluster() {
     let workspace = applied("");
@@ -143,12 +151,7 @@ fn latest_of_kubernetes_has_objects_even_if_a_restore_has_superseded_its_cluster
     state["clusters"][0]["superseded"] = json!(["aa"]);
     fs::write(path(&workspace, STATE), state.to_string()).unwrap();
     fs::copy(fixture("identity.txt"), path(&workspace, "identity.txt")).unwrap();
-    let ssh = path(&workspace, "ssh");
-    fs::write(&ssh, "#!/bin/sh\necho 'ssh: connect to host: No route to host' >&2\nexit 255\n")
-        .unwrap();
-    fs::set_permissions(&ssh, fs::Permissions::from_mode(0o755)).unwrap();
-    let directory = path(&workspace, "").display().to_string();
-    let show = format!("PATH={directory} {AS_RECORDED} quorate snapshot show latest");
+    let show = format!("{} quorate snapshot show latest", with_lost_machines(&workspace));
 
     keep(&workspace, RECORDED_ID, 2021, &local_archive(&identity(&workspace, "identity.txt")));
     let why = refused(&workspace, &show, 1);

@@ -7,7 +7,9 @@ use std::path::PathBuf;
 use serde_json::Value as Json;
 
 use super::Workspace;
+use super::backups::with_lost_machines;
 use super::client_certificates::SYSTEMD;
+use super::file_forms::recorded_cluster;
 use super::saved::{path, refused, succeeds, text};
 use super::unreachable_hosts::applied;
 
@@ -53,20 +55,26 @@ fn cleaned_directory_gets_its_state_back() {
 
 #[test]
 fn lost_hosts_get_no_empty_cluster_while_this_computer_has_their_state() {
+    let workspace = recorded_cluster(&[]);
+    let quorate = format!("{} quorate", with_lost_machines(&workspace));
+    succeeds(&workspace, &format!("{quorate} init"));
+    succeeds(&workspace, &format!("{quorate} state rm module.kubernetes.host_file.api_proxy"));
+    lose_state(&workspace);
+    for command in ["plan", "apply -auto-approve"] {
+        let why = refused(&workspace, &format!("{quorate} {command}"), 1);
+        assert!(why.contains("State is missing") && why.contains("state recover"), "{why}");
+    }
+    fs::remove_file(path(&workspace, KEY)).unwrap();
+    let why = refused(&workspace, &format!("{quorate} plan"), 3);
+    assert!(why.contains("No host is reachable"), "{why}");
+}
+
+#[test]
+fn list_of_snapshots_names_a_missing_state() {
     let workspace = applied(SYSTEMD);
     lose_state(&workspace);
-    fs::remove_dir_all(path(&workspace, "hosts")).unwrap();
-    for command in ["quorate plan", "quorate apply -auto-approve"] {
-        let why = refused(&workspace, command, 1);
-        assert!(why.contains("State is missing") && why.contains("restore latest"), "{why}");
-    }
-    assert!(text(&workspace.run("quorate snapshot list")).contains("quorate state recover"));
-    fs::remove_file(path(&workspace, KEY)).unwrap();
-    succeeds(&workspace, "quorate apply -auto-approve");
-
-    succeeds(&workspace, "quorate destroy -auto-approve");
-    lose_state(&workspace);
-    succeeds(&workspace, "quorate plan");
+    let printed = text(&workspace.run("quorate snapshot list"));
+    assert!(printed.contains("quorate state recover"), "{printed}");
 }
 
 #[test]
