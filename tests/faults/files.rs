@@ -42,7 +42,8 @@ struct Case {
 
 impl Case {
     fn calls(&self) -> String {
-        let asks_hosts = self.args[0] == "plan";
+        // A command that changes the state also copies it to the hosts.
+        let asks_hosts = ["plan", "state"].contains(&self.args[0]);
         if asks_hosts { CALLS.to_owned() } else { format!("{WRITES}{CALLS}") }
     }
 }
