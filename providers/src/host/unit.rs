@@ -130,7 +130,7 @@ impl Resource for SystemdService {
         Seen::Present(attrs::with(attrs, found))
     }
 
-    /// See [`as_loaded`].
+    /// See `as_loaded`.
     fn expected(&self, stored: Value) -> Value {
         attrs::with(&stored, [Unit::loaded(true)])
     }

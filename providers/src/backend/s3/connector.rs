@@ -1,4 +1,4 @@
-//! Applies the [limits](crate::backend::limits) to the requests of `object_store`.
+//! Applies the [`limits`] to the requests of `object_store`.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
