@@ -1,6 +1,6 @@
 //! Quorate's `.db.gz.age` files: a snapshot that is compressed with gzip and encrypted with age,
 //! with a [`Manifest`] in the gzip header. The hosts write them for a bucket, in
-//! `modules/etcd-snapshots/s3.hcl`, and [`write`] does for the operator's computer.
+//! `modules/etcd-snapshots/s3.hcl`, and [`write()`] does for the operator's computer.
 //! [`super::download`] reads both.
 
 use std::fs::File;

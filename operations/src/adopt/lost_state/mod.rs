@@ -1,6 +1,6 @@
 //! Makes a new state for a running cluster and its existing configuration. Read-only.
 //!
-//! 1. [`clues`] reads what the configuration does not say, such as the certificates of the CAs.
+//! 1. `clues` reads what the configuration does not say, such as the certificates of the CAs.
 //! 2. A plan imports every object as its host has it. Its apply only waits and reads: it records
 //!    the IDs of the members, and seals the keys of Kubernetes.
 //! 3. An ordinary plan proves that the new state works, and that no restart follows from it.
