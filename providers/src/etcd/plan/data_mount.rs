@@ -42,9 +42,13 @@ pub(crate) fn seen(member: &Value, reply: &Reply) -> Value {
 
 /// Refuses to change a member whose data has disappeared together with its file system.
 pub(super) fn check(request: &PlanRequest<'_>, host: &Host) -> Result<(), Refusal> {
-    // A member that is replaced has no prior object, and neither has one on a reinstalled host.
+    // A member on a reinstalled host has no prior object.
     let Some(prior) = request.prior else { return Ok(()) };
     if Lifecycle::of(prior).is_unmounted() != Some(true) {
+        return Ok(());
+    }
+    // With -replace, the user has given the data up.
+    if request.member.is_some_and(|member| member.is_replaced) {
         return Ok(());
     }
     // A restore has already asked about the members without data.
