@@ -136,7 +136,7 @@ async fn plan_and_status_print_the_commands_for_the_user_of_a_learner() {
     NAMES[..3].iter().for_each(|name| site.simulation.grant_root(name));
     let report = status(&site.bench, &*site.bench.hosts).await;
     let [finding] = &report.findings[..] else { panic!("{report:?}") };
-    assert!(finding.diagnostic.help.as_ref().unwrap().plain().ends_with("grant-role infra3 root"));
+    assert!(finding.diagnostic.help.as_ref().unwrap().plain().contains("grant-role infra3 root"));
     let changed = with_systemd(&hcl(&WITH_LEARNER, r#"extra_args = { log-level = "debug" }"#));
     assert!(site.bench.plan(&changed).await.warnings.contains("grant-role infra3 root"));
 

@@ -47,7 +47,11 @@ const CONTROL_PLANE: [Input; 18] = [
         "{ apiServer = local.api_server, scheduler = local.scheduler }",
     ],
     ["kubelet_configuration", "local.kubelet", "{ maxPods = 50 }"],
-    ["files", "local.files", r#"{ "/etc/kubernetes/audit/policy.yaml" = "rules: []" }"#],
+    [
+        "files",
+        "local.files",
+        r#"merge(local.files, { "/etc/kubernetes/audit/policy.yaml" = "rules: []" })"#,
+    ],
     ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     ["ignore_preflight_errors", r#"["Mem"]"#, r#"["NumCPU"]"#],
@@ -103,7 +107,7 @@ fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
 fn hcl(edits: &[Edit<'_>]) -> String {
     let example = shared::config(&["cp0", "cp1", "cp2"]);
     let (of_etcd, rest) = example.split_once("module \"preparation\"").unwrap();
-    let (_, hardening_and_hosts) = rest.split_once("# The settings of the CIS").unwrap();
+    let (_, hardening_and_hosts) = rest.split_once("# Pod Security").unwrap();
     let mut hcl = format!("{of_etcd}#{hardening_and_hosts}\n");
     hcl += r#"
         data "host" "worker" {

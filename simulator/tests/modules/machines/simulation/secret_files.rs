@@ -13,10 +13,9 @@ const CAPTURED: &str = "/etc/kubernetes/audit/tokens.csv";
 const PUBLIC: &str = "/etc/kubernetes/audit/policy.yaml";
 
 fn config(machines: &[&'static str]) -> String {
-    let files =
-        format!("{SENSITIVE:?} = sensitive(\"hunter2\"), {CAPTURED:?} = null, {PUBLIC:?} =");
+    let files = format!("{SENSITIVE:?} = sensitive(\"hunter2\"), {CAPTURED:?} = null, {PUBLIC:?} ");
     let desired = Desired { machines: machines.to_vec(), ..Desired::new(false) };
-    desired.hcl().replace(&format!("{PUBLIC:?} ="), &files)
+    desired.hcl().replace(&format!("{PUBLIC:?} "), &files)
 }
 
 async fn running() -> Run {
