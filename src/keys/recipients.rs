@@ -86,7 +86,7 @@ pub fn check(
     plan: &Plan,
     state: &State,
     settings: &Settings,
-    identity: &LocalIdentity,
+    identity: Option<&LocalIdentity>,
     key_file: Option<KeyFile>,
     diagnostics: &mut Diagnostics,
 ) -> Result<(), Diagnostic> {

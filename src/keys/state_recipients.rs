@@ -12,13 +12,14 @@ use super::identity::LocalIdentity;
 use crate::run::session::registry;
 
 /// Returns the recipients in the `seal` block, or else the keys of the identity that the state is
-/// encrypted for. The result is empty if these are unknown.
-pub fn of(settings: &Settings, state: &State, identity: &LocalIdentity) -> Recipients {
+/// encrypted for. The result is empty if these are unknown. An offline plan has no `identity`.
+pub fn of(settings: &Settings, state: &State, identity: Option<&LocalIdentity>) -> Recipients {
     let listed = settings.recipients();
     if !listed.is_empty() {
         return listed;
     }
     let recorded = state.default_recipients().cloned().unwrap_or_default();
+    let Some(identity) = identity else { return recorded };
     let own = identity.own_public_keys();
     // Without an identity, or with further keys in its file, the plan must be the same.
     if own.is_empty() || !own.is_disjoint(&recorded) {
@@ -37,7 +38,7 @@ pub fn of(settings: &Settings, state: &State, identity: &LocalIdentity) -> Recip
 }
 
 /// Returns the inputs of a plan, in which `data.state_recipients` has the recipients of `state`.
-pub fn for_plan(inputs: &Inputs, state: &State, identity: &LocalIdentity) -> Inputs {
+pub fn for_plan(inputs: &Inputs, state: &State, identity: Option<&LocalIdentity>) -> Inputs {
     let recipients = of(&inputs.config.settings, state, identity);
     let mut inputs = inputs.clone();
     inputs.registry.data_source(Arc::new(StateRecipients(recipients)));
@@ -50,7 +51,7 @@ pub fn record(locked: &mut LockedState, settings: &Settings, identity: &LocalIde
     if !settings.recipients().is_empty() {
         return;
     }
-    let recipients = of(settings, locked.state(), identity);
+    let recipients = of(settings, locked.state(), Some(identity));
     if locked.state().default_recipients() == Some(&recipients) {
         return;
     }

@@ -393,7 +393,7 @@ impl Session {
             plan,
             locked.state(),
             settings,
-            &self.identity,
+            Some(&self.identity),
             key_file,
             diagnostics,
         )?)
@@ -444,7 +444,7 @@ impl Session {
     ) -> Result<PlanResult, Stop> {
         let context =
             ObserveContext { look: &*self.hosts, env: &*self.identity, events: &Logged(events) };
-        let inputs = &state_recipients::for_plan(&self.inputs, state, &self.identity);
+        let inputs = &state_recipients::for_plan(&self.inputs, state, Some(&self.identity));
         let config_graph = &self.config_graph;
         let (planning, observed) =
             prepare(inputs, config_graph, state, options, context, diagnostics).await?;

@@ -187,9 +187,9 @@ fn hostile_configuration_reaches_only_its_repository_and_the_backend() {
     // Every run opens its libraries, the system's CA certificates and a few files of the kernel.
     let system_files = harmless.outside_files.clone();
     let is_system_file = |path: &String| {
-        ["/usr/", "/lib", "/etc/", "/proc/", "/sys/", "/dev/"]
-            .iter()
-            .any(|dir| path.starts_with(dir))
+        let directories = ["/usr/", "/lib", "/etc/", "/proc/", "/sys/", "/dev/"];
+        // A compiler that is not the distribution's keeps its library in its own directory.
+        directories.iter().any(|dir| path.starts_with(dir)) || path.contains("/libgcc_s.so")
     };
     assert!(system_files.iter().all(is_system_file), "{system_files:#?}");
     assert!(!system_files.iter().any(|path| path.contains("identity")), "{system_files:#?}");

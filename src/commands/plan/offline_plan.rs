@@ -41,8 +41,7 @@ pub fn run(
         let locked = locked.with_uploads(&state, &inputs.registry);
         inputs.registry.data_source(Arc::new(locked));
     }
-    let identity = context.identity(&inputs.config.settings)?;
-    let inputs = state_recipients::for_plan(&inputs, &state, &identity);
+    let inputs = state_recipients::for_plan(&inputs, &state, None);
 
     let mut offline =
         offline::plan(&inputs, &config_graph, &state, options, &mut context.diagnostics)?;
@@ -51,7 +50,7 @@ pub fn run(
     offline.set_state_access(state_access::of(offline.plan(), &state, settings, key_file.as_ref()));
     let plan = offline.plan();
     warn_about_plan(plan, &state, &mut context.diagnostics);
-    recipients::check(plan, &state, settings, &identity, key_file, &mut context.diagnostics)?;
+    recipients::check(plan, &state, settings, None, key_file, &mut context.diagnostics)?;
     let summary = reporter.report_plan(context, plan)?;
     if let Some(path) = &args.out {
         plan_file::save_offline(path, &offline, &inputs, &notices(context.diagnostics.iter()))?;
