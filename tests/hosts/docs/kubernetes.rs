@@ -134,7 +134,7 @@ pub(super) fn create(hosts: usize, version: &str, inputs: &str) -> (Reader, Bala
     reader.run("export QUORATE_TIMEOUT_SCALE=10");
     let created = reader.follow("kubernetes.md#create-a-cluster-with-dedicated-etcd-hosts");
     reader.run("export QUORATE_TIMEOUT_SCALE=1");
-    assert_contains(&created, "a CA key and the Kubernetes keys");
+    assert_contains(&created, "Saved an encrypted backup of etcd on this computer.");
     assert_contains(&created, "To use kubectl, run: quorate kubernetes kubeconfig");
     assert_contains(&created, &format!("Kubernetes: v{version}, 2 of 2 API servers ready"));
     reader.run("quorate etcdctl put first written");
