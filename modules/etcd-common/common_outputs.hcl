@@ -23,6 +23,11 @@ output "ca_certificate_pem" {
   description = "The certificates of all CAs that the members trust. Clients should trust the same bundle."
 }
 
+output "certificate_lifetime" {
+  value       = { validity_hours = var.certificate_validity_hours, renew_before_hours = var.renew_before_hours }
+  description = "For the `control-plane` module, the `validity_hours` and `renew_before_hours` of the API servers' client certificates."
+}
+
 output "hosts" {
   value       = local.hosts
   description = "A map from member name to data.host."

@@ -67,6 +67,13 @@ impl Config {
         Config { node, settings }
     }
 
+    /// Returns the validity of a certificate that kubeadm issues at the Unix time `now`.
+    fn validity(&self, now: i64) -> Range<i64> {
+        let period = self.settings.cluster["certificateValidityPeriod"].as_str();
+        let hours = period.and_then(|period| period.split_once('h')?.0.parse::<i64>().ok());
+        now..now + hours.map_or(YEAR, |hours| hours * 3600)
+    }
+
     fn address(&self) -> &str {
         let node = self.node.get("controlPlane").unwrap_or(&self.node);
         node["localAPIEndpoint"]["advertiseAddress"].as_str().unwrap_or_default()
@@ -261,7 +268,6 @@ impl Inner {
         let text = options.get(1).map(|path| world.text(path).unwrap());
         let mut config = Config::parse(text.unwrap_or("{}"));
         let now = self.kubeadm_time(host);
-        let validity = now..now + YEAR;
         if let ["init" | "join"] = command {
             let name = config.node["nodeRegistration"]["name"].as_str().unwrap_or(host);
             if command == ["join"] {
@@ -280,7 +286,7 @@ impl Inner {
             };
         }
         match command {
-            ["init"] => set_up(world, &config, validity),
+            ["init"] => set_up(world, &config, config.validity(now)),
             // The later phases.
             ["init", skipped] => {
                 let mut uploaded = config.settings;
@@ -293,7 +299,7 @@ impl Inner {
             ["join"] => {
                 config.settings = self.config_maps.clone().unwrap();
                 if config.node.get("controlPlane").is_some() {
-                    set_up(world, &config, validity);
+                    set_up(world, &config, config.validity(now));
                 } else {
                     write(world, "/etc/kubernetes/pki/ca.crt", "the cluster's CA".to_owned());
                 }
@@ -310,12 +316,13 @@ impl Inner {
             }
             ["init", "phase", "certs", "apiserver"] => {
                 if world.text(SERVING_CERTIFICATE).is_none() {
+                    let validity = config.validity(now);
                     world.put_named_certificate(SERVING_CERTIFICATE, validity, config.alt_names());
                 }
             }
             ["certs", "renew", "all"] => {
                 for path in CLIENT_CERTIFICATES.into_iter().chain([SERVING_CERTIFICATE]) {
-                    renew_certificate(world, path, validity.clone());
+                    renew_certificate(world, path, config.validity(now));
                 }
             }
             ["upgrade", "node", "phase", "kubelet-config"] => {

@@ -1,14 +1,15 @@
 //! Prints the next steps after a run that has created a CA or a Kubernetes control plane.
 
 use std::collections::BTreeSet;
-use std::ops::RangeInclusive;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::provider::IssuedCertificate;
 use quorate_engine::state::{LockedState, State, sealed_attributes};
 use quorate_providers::kubeadm;
+use quorate_providers::kubeadm::resource::cluster::certificate_lifetime;
 use quorate_providers::pki::RenewalWindow;
+use quorate_providers::tls::CA_LIFETIME;
 use time::Duration;
 
 use super::session::registry;
@@ -46,12 +47,13 @@ pub fn print_next_steps(
     let keys = Keys::of(locked.state());
     let has_new_ca = !keys.cas.is_subset(&before.cas);
     let has_new_control_plane = !keys.control_planes.is_subset(&before.control_planes);
+    let renewal = if has_new_ca { renewal_advice(&lifetimes(locked.state())) } else { None };
     let mut page = context.ui.last_page();
-    if has_new_ca || has_new_control_plane {
+    if renewal.is_some() || has_new_control_plane {
         page.gap()?;
     }
-    if has_new_ca {
-        page.advise(renewal_advice(&locked.state().certificates))?;
+    if let Some(advice) = renewal {
+        page.advise(advice)?;
     }
     if has_new_control_plane {
         page.line(page.advice(help!(
@@ -62,22 +64,33 @@ pub fn print_next_steps(
     Ok(())
 }
 
-/// Says how often to apply. Three months fit only into the renewal window of about a year.
-fn renewal_advice<'a>(certificates: impl IntoIterator<Item = &'a IssuedCertificate>) -> Help {
-    let apply = Quorate::Apply.scope(Scope::AsWritten);
+/// Returns the lifetimes of the certificates that only an apply renews.
+fn lifetimes(state: &State) -> Vec<Duration> {
     // A node uses the certificate of its join only once.
     let is_of_join = |certificate: &IssuedCertificate| {
         certificate.name.parse().is_ok_and(|addr: InstanceAddr| &*addr.block.kind == "kubeadm_join")
     };
-    let renewed = certificates.into_iter().filter(|it| !it.is_client && !is_of_join(it));
-    let is_short = |validity: RangeInclusive<i64>| {
-        let lifetime = Duration::seconds(validity.end() - validity.start());
-        !RenewalWindow::of_lifetime(lifetime).is_due(THREE_MONTHS)
-    };
-    if renewed.filter_map(IssuedCertificate::validity).any(is_short) {
-        return help!("To renew the certificates, run \"{}\" four times per lifetime.", apply);
+    let renewed = state.certificates.iter().filter(|it| !it.is_client && !is_of_join(it));
+    let of_etcd = renewed
+        .filter_map(IssuedCertificate::validity)
+        .map(|validity| Duration::seconds(validity.end() - validity.start()));
+    let clusters = state.values_of(kubeadm::CLUSTER, &registry());
+    of_etcd.chain(clusters.iter().filter_map(certificate_lifetime)).collect()
+}
+
+/// Says how often to apply, unless every certificate lasts as long as a CA does. Three months fit
+/// only into the renewal window of about a year.
+fn renewal_advice(lifetimes: &[Duration]) -> Option<Help> {
+    let shortest = *lifetimes.iter().min()?;
+    if shortest >= CA_LIFETIME {
+        return None;
     }
-    help!("To renew the certificates, run \"{}\" at least every three months.", apply)
+    let apply = Quorate::Apply.scope(Scope::AsWritten);
+    Some(if RenewalWindow::of_lifetime(shortest).is_due(THREE_MONTHS) {
+        help!("To renew the certificates, run \"{}\" at least every three months.", apply)
+    } else {
+        help!("To renew the certificates, run \"{}\" four times per lifetime.", apply)
+    })
 }
 
 #[cfg(test)]
@@ -85,21 +98,29 @@ mod tests {
     use super::*;
     use crate::wording::invocation::Invocation;
 
+    fn advice(days: &[i64]) -> Option<String> {
+        let lifetimes: Vec<Duration> = days.iter().copied().map(Duration::days).collect();
+        renewal_advice(&lifetimes).map(|advice| Invocation::default().text(advice))
+    }
+
     #[test]
     fn advised_interval_fits_the_shortest_certificate() {
-        for (name, not_after, interval) in [
-            ("pki_certificate.a", "2028-01-01T00:00:00Z", "every three months"),
-            ("pki_certificate.a", "2027-01-31T00:00:00Z", "four times per lifetime"),
-            ("kubeadm_join.a", "2027-01-02T00:00:00Z", "every three months"),
-        ] {
-            let certificate = IssuedCertificate {
+        assert!(advice(&[3650, 365]).unwrap().contains("every three months"));
+        assert!(advice(&[30, 365]).unwrap().contains("four times per lifetime"));
+        assert_eq!(advice(&[3650, 3650]), None);
+    }
+
+    #[test]
+    fn certificate_of_a_join_needs_no_renewal() {
+        let mut state = State::default();
+        for name in ["pki_certificate.a", "kubeadm_join.a"] {
+            state.certificates.extend([IssuedCertificate {
                 name: name.into(),
                 not_before: "2027-01-01T00:00:00Z".into(),
-                not_after: not_after.into(),
+                not_after: "2027-01-02T00:00:00Z".into(),
                 ..IssuedCertificate::default()
-            };
-            let advice = Invocation::default().text(renewal_advice([&certificate]));
-            assert!(advice.contains(interval), "{advice}");
+            }]);
         }
+        assert_eq!(lifetimes(&state), [Duration::days(1)]);
     }
 }

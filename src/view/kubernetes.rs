@@ -164,7 +164,7 @@ fn api_server(node: &ReportedNode) -> Option<&'static str> {
 }
 
 fn renewed_by(cluster: &Kubernetes, certificate: &NodeCertificate) -> &'static str {
-    match certificate.file.renewal {
+    match certificate.renewal {
         Renewal::Kubeadm if cluster.is_managed => "quorate apply",
         Renewal::Kubeadm => "kubeadm certs renew",
         Renewal::Kubelet => "the kubelet",

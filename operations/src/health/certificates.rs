@@ -1,4 +1,4 @@
-//! The expiry of the certificates of members, API servers and clients.
+//! The expiry of the certificates of members, API servers and clients, and of their CAs.
 
 use std::ops::RangeInclusive;
 
@@ -10,7 +10,7 @@ use quorate_providers::advice::REPAIR_GUIDE;
 use quorate_providers::attrs;
 use quorate_providers::etcd::topology::exchange::in_one_round_trip;
 use quorate_providers::etcd::topology::observation::Expiry;
-use quorate_providers::pki::{Ca, RenewalWindow};
+use quorate_providers::pki::{Ca, RenewalWindow, ca_expiry};
 use time::Duration;
 
 use super::diagnosis::{DAY, age};
@@ -19,6 +19,8 @@ use super::view::View;
 
 /// No certificate is reported earlier than this, however long its lifetime is.
 const DAYS_LEFT: i64 = 14;
+/// No CA is reported earlier than this. Its rotation involves every machine and every client.
+pub(super) const DAYS_LEFT_OF_CA: i64 = 365;
 
 fn renew_help() -> Help {
     help!("Run `{}` to renew it, and schedule that.", Quorate::Apply)
@@ -52,17 +54,28 @@ fn time_left(not_after: i64, now: i64) -> Option<Duration> {
     (0..DAYS_LEFT * DAY).contains(&left).then(|| Duration::seconds(left))
 }
 
-/// Returns the window by which a plan renews a certificate on a host.
-fn renewal_window(view: &View<'_>, host: &Host, expiry: &Expiry) -> RenewalWindow {
+/// Returns the window by which a plan renews a certificate on a host, or `None` if it lasts as long
+/// as its CA.
+fn renewal_window(view: &View<'_>, host: &Host, expiry: &Expiry) -> Option<RenewalWindow> {
     let lifetime = Duration::seconds(expiry.not_after - expiry.not_before);
     let object = view.certificates.iter().find(|object| {
         attrs::text(object, "cert_path") == Some(&expiry.path)
             && Host::of_object(object).as_ref() == Some(host)
     });
-    let Some(object) = object else { return RenewalWindow::of_lifetime(lifetime) };
+    let Some(object) = object else {
+        // A member's CA file, which `cas_expiring` reports with the advice that fits.
+        if view.authorities.iter().any(|ca| ca_expiry::end(ca) == Some(expiry.not_after)) {
+            return None;
+        }
+        return Some(RenewalWindow::of_lifetime(lifetime));
+    };
     let issuer = object.attr("ca").and_then(|ca| Ca::of(ca).certificate_pem());
     let ca = view.authorities.iter().find(|ca| Ca::of(ca).certificate_pem() == issuer);
-    RenewalWindow::of_object(object, ca.unwrap_or(&Value::NULL), lifetime)
+    let ca = ca.unwrap_or(&Value::NULL);
+    if ca_expiry::is_capped_by(ca, expiry.not_after) {
+        return None;
+    }
+    Some(RenewalWindow::of_object(object, ca, lifetime))
 }
 
 /// Only a finding makes an operator renew a client's certificate, so it comes when that is due.
@@ -72,8 +85,8 @@ fn is_client_due(validity: &RangeInclusive<i64>, now: i64) -> bool {
 }
 
 fn is_overdue(view: &View<'_>, host: &Host, expiry: &Expiry) -> bool {
-    let left = time_left(expiry.not_after, view.now);
-    left.is_some_and(|left| renewal_window(view, host, expiry).is_overdue(left))
+    let Some(left) = time_left(expiry.not_after, view.now) else { return false };
+    renewal_window(view, host, expiry).is_some_and(|window| window.is_overdue(left))
 }
 
 /// Returns true after a validity period, for as long again as it has lasted.
@@ -106,6 +119,13 @@ pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
         }
     }
     problems
+}
+
+pub(super) fn cas_expiring(view: &View<'_>) -> Vec<Problem> {
+    let ends_soon =
+        |ca: &&Value| ca_expiry::end(ca).is_some_and(|end| end - view.now < DAYS_LEFT_OF_CA * DAY);
+    let cas = view.authorities.iter().filter(ends_soon);
+    cas.flat_map(|ca| ca_expiry::warnings(ca, view.now)).map(Problem::from).collect()
 }
 
 pub(super) fn clients_expiring(view: &View<'_>) -> Vec<Problem> {

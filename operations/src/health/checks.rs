@@ -448,6 +448,14 @@ pub const CHECKS: &[Check] = &[
         run: super::certificates::expiring,
     },
     Check {
+        name: "ca_expiring",
+        severity: Warning,
+        in_plan: false,
+        meaning: "A [CA of etcd](certificates.md#rotate-the-ca) expires within a year, and has \
+                  less than 30% of its lifetime left.",
+        run: super::certificates::cas_expiring,
+    },
+    Check {
         name: "client_certificate_expiring",
         severity: Warning,
         in_plan: false,

@@ -8,14 +8,13 @@ use quorate_providers::kubeadm::spec::certificates::{NodeCertificate, Renewal};
 use quorate_providers::kubeadm::status::{Kubernetes, ReportedNode};
 use time::Duration;
 
+use super::certificates::DAYS_LEFT_OF_CA;
 use super::diagnosis::{DAY, age};
 use super::problem::Problem;
 use super::view::View;
 
 /// None of kubeadm's certificates is reported earlier than this, however long its lifetime is.
 const DAYS_LEFT: i64 = 30;
-/// The warning threshold of a CA, whose rotation involves every node and every client.
-const DAYS_LEFT_OF_CA: i64 = 180;
 /// The kubelet rotates its certificate after 70 to 90% of its lifetime, however short that is.
 /// (client-go, util/certificate/certificate_manager.go)
 const PERCENT_LEFT_OF_KUBELET: i64 = 10;
@@ -29,7 +28,7 @@ pub(super) fn expired(view: &View<'_>) -> Vec<Problem> {
 pub(super) fn expiring(view: &View<'_>) -> Vec<Problem> {
     let expires_soon = |cluster: &Kubernetes, certificate: &NodeCertificate| {
         let left = certificate.not_after - view.now;
-        match certificate.file.renewal {
+        match certificate.renewal {
             _ if left < 0 => false,
             Renewal::Kubeadm => {
                 left < DAYS_LEFT * DAY && cluster.renewal_window.is_overdue(Duration::seconds(left))
@@ -95,7 +94,7 @@ fn are_other_api_servers_off(cluster: &Kubernetes, node: &ReportedNode) -> bool 
 }
 
 fn remediation(cluster: &Kubernetes, node: &ReportedNode, certificate: &NodeCertificate) -> Help {
-    match certificate.file.renewal {
+    match certificate.renewal {
         // The last API server that responds is not restarted.
         Renewal::Kubeadm if cluster.is_managed && are_other_api_servers_off(cluster, node) => {
             help!(

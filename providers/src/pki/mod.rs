@@ -2,6 +2,7 @@
 //! certificates whose keys exist only on their hosts.
 
 mod ca;
+pub mod ca_expiry;
 mod certificate;
 mod crl;
 mod import;

@@ -8,8 +8,8 @@ use quorate_engine::world::Host;
 use time::format_description::well_known::Rfc3339;
 use time::{Duration, OffsetDateTime};
 
-use super::Description;
 use super::renewal_window::{RENEW_BELOW_PERCENT, RenewalWindow};
+use super::{Description, ca_expiry};
 use crate::attrs::typed::attributes;
 use crate::host::facts::Facts;
 use crate::rules::no_hours;
@@ -105,6 +105,9 @@ pub(super) fn outdated(prior: &Value, wanted: &Value, ca: &Value, now: i64) -> O
     if !RenewalWindow::of_object(wanted, ca, validity.total).is_due(validity.left) {
         return None;
     }
+    if is_capped(prior, ca) {
+        return None;
+    }
     let rule = match Lifetime::of(wanted).renew_before_hours() {
         _ if validity.left.is_negative() => String::new(),
         Some(hours) => format!(", less than the {hours} hours of renew_before_hours"),
@@ -112,6 +115,11 @@ pub(super) fn outdated(prior: &Value, wanted: &Value, ca: &Value, now: i64) -> O
         None => format!(", less than {RENEW_BELOW_PERCENT}% of validity_hours"),
     };
     Some(format!("renewed: {}{rule}", validity.describe()))
+}
+
+fn is_capped(certificate: &Value, ca: &Value) -> bool {
+    let since_epoch = Validity::of(certificate, 0);
+    since_epoch.is_some_and(|validity| ca_expiry::is_capped_by(ca, validity.left.whole_seconds()))
 }
 
 /// Returns an object's `not_before` as a Unix timestamp.
@@ -126,12 +134,17 @@ pub(super) fn lifetime_note(prior: &Value, wanted: &Value, ca: &Value) -> Option
     if hours == Lifetime::of(prior).validity_hours()? {
         return None;
     }
-    let validity = Validity::of(prior, 0)?;
-    let RenewalWindow(window) = RenewalWindow::of_object(wanted, ca, validity.total);
-    let renewed = OffsetDateTime::UNIX_EPOCH.checked_add(validity.left - window)?.date();
+    let until_then = if is_capped(prior, ca) {
+        "lasts as long as its CA".to_owned()
+    } else {
+        let validity = Validity::of(prior, 0)?;
+        let RenewalWindow(window) = RenewalWindow::of_object(wanted, ca, validity.total);
+        let renewed = OffsetDateTime::UNIX_EPOCH.checked_add(validity.left - window)?.date();
+        format!("is due for renewal on {renewed}")
+    };
     Some(format!(
-        "the next certificate will be valid for {hours} hours: this one is due for renewal on \
-         {renewed}; to renew it now, pass this object's address to -replace"
+        "the next certificate will be valid for {hours} hours: this one {until_then}; to renew it \
+         now, pass this object's address to -replace"
     ))
 }
 

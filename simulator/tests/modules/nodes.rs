@@ -216,8 +216,9 @@ async fn status_and_plan_report_certificates_before_and_after_they_expire() {
     let (bench, hosts) = created().await;
     let healthy = status(&bench).await;
     assert_eq!(healthy.findings, []);
+    // The kubelets' certificates expire earlier, but they renew those themselves.
     let condition = healthy.kubernetes[0].condition();
-    assert_eq!((condition.ready, condition.next_expiry), (2, Some(NOW + 200 * DAY)));
+    assert_eq!((condition.ready, condition.next_expiry), (2, Some(NOW + 300 * DAY)));
 
     expire_in(&hosts[1], ADMIN_CONF, 2);
     expire_in(&hosts[1], API_SERVER_CERT, 3);

@@ -11,7 +11,8 @@ use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 record! {
     /// What a node has that the configuration does not declare, and the versions that it has
     /// finished upgrading to. A worker has only `kubelet_version` and `cgroup_driver`.
-    /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires.
+    /// `expire_at` is the Unix time at which the first of kubeadm's certificates expires, apart
+    /// from those that last as long as their CA.
     /// `listeners` has the address and port of each component, by name. `emulating` has the release
     /// of each component that only emulates `version`, and is `None` if none does.
     pub(crate) struct RunningNode {

@@ -457,11 +457,10 @@ impl Reading {
     }
 
     fn add_certificates(&mut self, replies: &[Reply]) {
-        let mut renewable = certificates::parse(replies);
-        renewable.retain(|certificate| certificate.file.renewal == Renewal::Kubeadm);
-        self.expire_at = renewable.iter().map(|certificate| certificate.not_after).min();
-        let serving =
-            renewable.into_iter().find(|certificate| certificate.file.name == "apiserver");
+        let found = certificates::parse(replies);
+        let renewable = found.iter().filter(|certificate| certificate.renewal == Renewal::Kubeadm);
+        self.expire_at = renewable.map(|certificate| certificate.not_after).min();
+        let serving = found.into_iter().find(|certificate| certificate.file.name == "apiserver");
         self.alt_names = serving.map(|certificate| certificate.alt_names).unwrap_or_default();
     }
 }

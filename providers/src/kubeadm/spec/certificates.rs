@@ -15,6 +15,7 @@ use quorate_engine::world::{Query, Reply};
 
 use super::keys::CA;
 use super::paths::{ADMIN_CONF, KUBELET_CONF};
+use crate::pki::ca_expiry;
 use crate::tls::Certificate;
 
 /// The kubelet's client certificate and its key.
@@ -27,7 +28,7 @@ pub enum Renewal {
     Kubeadm,
     /// The kubelet does, for as long as the certificate is valid.
     Kubelet,
-    /// Nothing does. It is a CA, which the operator has to rotate.
+    /// Nothing does. It is a CA, which the operator has to rotate, or it lasts as long as its CA.
     Manual,
 }
 
@@ -72,6 +73,8 @@ pub static FILES: [CertificateFile; 11] = [
 pub struct NodeCertificate {
     /// The file that has it.
     pub file: &'static CertificateFile,
+    /// What renews it. That is what renews its file, unless a renewal would gain no time.
+    pub renewal: Renewal,
     /// The serial number, in lower-case hexadecimal digits.
     pub serial: String,
     /// The first second of validity, as Unix time.
@@ -108,7 +111,22 @@ pub fn queries() -> Vec<Query> {
 /// Parses the replies to [`queries`], in the order of [`FILES`]. Omits a file that is missing or
 /// has no certificate, such as a kubeconfig that authenticates in another way.
 pub fn parse(replies: &[Reply]) -> Vec<NodeCertificate> {
-    FILES.iter().zip(replies).filter_map(|(file, reply)| in_reply(file, reply)).collect()
+    let mut found: Vec<NodeCertificate> =
+        FILES.iter().zip(replies).filter_map(|(file, reply)| in_reply(file, reply)).collect();
+    let end_of = |name: &str| Some(found.iter().find(|ca| ca.file.name == name)?.not_after);
+    let end_of_cluster_ca = end_of("ca");
+    let end_of_front_proxy_ca = end_of("front-proxy-ca");
+    for certificate in &mut found {
+        let end_of_ca = match certificate.file.name {
+            "front-proxy-client" => end_of_front_proxy_ca,
+            _ => end_of_cluster_ca,
+        };
+        let is_capped = end_of_ca.is_some_and(|end| ca_expiry::is_capped(certificate.not_after, end));
+        if is_capped && certificate.renewal == Renewal::Kubeadm {
+            certificate.renewal = Renewal::Manual;
+        }
+    }
+    found
 }
 
 fn in_reply(file: &'static CertificateFile, reply: &Reply) -> Option<NodeCertificate> {
@@ -117,6 +135,7 @@ fn in_reply(file: &'static CertificateFile, reply: &Reply) -> Option<NodeCertifi
     let info = Certificate::from_pem(pem.as_str()?).ok()?.info().ok()?;
     Some(NodeCertificate {
         file,
+        renewal: file.renewal,
         serial: info.serial,
         not_before: info.not_before.unix_timestamp(),
         not_after: info.not_after.unix_timestamp(),

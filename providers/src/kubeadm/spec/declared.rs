@@ -336,10 +336,15 @@ impl Declared {
         &self.endpoint
     }
 
-    /// Returns when the certificates that kubeadm issues with these settings are renewed.
-    pub fn renewal_window(&self) -> RenewalWindow {
+    /// Returns the lifetime of the certificates that kubeadm issues with these settings.
+    pub fn certificate_lifetime(&self) -> time::Duration {
         let declared = self.cluster.get(CERTIFICATE_LIFETIME).and_then(Json::as_str);
-        RenewalWindow::of_lifetime(declared.and_then(parse_duration).unwrap_or(LEAF_LIFETIME))
+        declared.and_then(parse_duration).unwrap_or(LEAF_LIFETIME)
+    }
+
+    /// Returns when those certificates are renewed.
+    pub fn renewal_window(&self) -> RenewalWindow {
+        RenewalWindow::of_lifetime(self.certificate_lifetime())
     }
 
     /// Returns the declared fields of the `ClusterConfiguration`.

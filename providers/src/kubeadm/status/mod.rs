@@ -305,7 +305,6 @@ impl Kubernetes {
         let unready =
             readiness().filter(|readiness| matches!(readiness, PartReadiness::NotReady(_)));
         let versions = self.nodes.iter().filter_map(|node| node.version().map(str::to_owned));
-        let certificates = self.nodes.iter().flat_map(ReportedNode::certificates);
         let api_servers = control_planes().count();
         let objects = self.objects();
         // A Node object stays ready for most of a minute after its kubelet or its machine has died.
@@ -334,8 +333,18 @@ impl Kubernetes {
             api_servers,
             ready,
             unknown: api_servers - ready - unready.count(),
-            next_expiry: certificates.map(|certificate| certificate.not_after).min(),
+            next_expiry: self.next_expiry(),
         }
+    }
+
+    /// Returns when the first certificate expires for which somebody has to act. The kubelets renew
+    /// theirs, so those count only for a worker that is read alone.
+    fn next_expiry(&self) -> Option<i64> {
+        let certificates = self.nodes.iter().flat_map(ReportedNode::certificates);
+        let first = certificates.min_by_key(|certificate| {
+            (certificate.renewal == Renewal::Kubelet, certificate.not_after)
+        })?;
+        Some(first.not_after)
     }
 }
 

@@ -37,8 +37,8 @@ use quorate_engine::world::{Ask, Op, Reply, Step};
 use time::OffsetDateTime;
 use zeroize::Zeroizing;
 
-use super::validity::{Lifetime, Validity, lifetime};
-use super::{Description, algorithm, failed, later, moment, removed_ca};
+use super::validity::{Lifetime, lifetime};
+use super::{Description, algorithm, ca_expiry, failed, later, moment, removed_ca};
 use crate::attrs::typed::{Attribute as _, Given, Names, attributes};
 use crate::rules::no_private_key;
 use crate::tls::{
@@ -250,7 +250,7 @@ fn adopt(request: &PlanRequest<'_>, proposed: &Value) -> Result<Planned, Refusal
         }
     };
     let after = attrs::with(proposed, [Ca::sealed_key(key)].into_iter().chain(description));
-    let warnings = expiry_warnings(&after, request.now);
+    let warnings = ca_expiry::warnings(&after, request.now);
     let steps = vec![Step::local(Op::Compute { what: what.to_owned() })];
     Ok(Planned { warnings, ..Planned::new(after, steps) })
 }
@@ -282,7 +282,7 @@ fn keep(prior: &Value, proposed: &Value, request: &PlanRequest<'_>) -> Result<Pl
     let after = attrs::with(proposed, pem.into_iter().chain([(key, sealed_key)]));
     let step = || Step::local(Op::Compute { what: "adopt the given key of the CA".to_owned() });
     let steps = gets_key.then(step).into_iter().collect();
-    let warnings = expiry_warnings(&after, request.now);
+    let warnings = ca_expiry::warnings(&after, request.now);
     let notes = lifetime_note(prior, &after).into_iter().collect();
     Ok(Planned { warnings, notes, ..Planned::new(after, steps) })
 }
@@ -459,38 +459,6 @@ fn generated(object: &Value, now: OffsetDateTime) -> Result<Authority, Refusal> 
     };
     let key = PrivateKey::generate(algorithm(object)?).map_err(|error| failed(&error))?;
     Authority::create(&request, key).map_err(|error| failed(&error))
-}
-
-fn expiry_warnings(object: &Value, now: i64) -> Vec<Diagnostic> {
-    let chain = Certificate::bundle(&chain(object)).unwrap_or_default();
-    let intermediates = chain.iter().filter_map(|certificate| {
-        let info = certificate.info().ok()?;
-        let validity = Validity::of(&Value::object(Description::attrs(&info)), now)?;
-        let detail = format!("{}: {}.", info.subject, validity.describe());
-        let help = "Set the module's ca_chain_pem to a new intermediate CA of the same root, with \
-                    its ca_private_key_pem or ca_sign_command, and apply. No member restarts.";
-        let warning = Diagnostic::warning("An intermediate CA is due for renewal", detail);
-        validity.is_due().then(|| warning.help(help))
-    });
-    expiry_warning(object, now).into_iter().chain(intermediates).collect()
-}
-
-fn expiry_warning(object: &Value, now: i64) -> Option<Diagnostic> {
-    let validity = Validity::of(object, now).filter(|validity| validity.is_due())?;
-    let name = Ca::of(object)
-        .certificate_pem()
-        .and_then(|pem| Certificate::from_pem(&pem).ok()?.info().ok())
-        .map_or_else(|| "the CA".to_owned(), |info| info.subject);
-    let detail = format!("{name}: {}.", validity.describe());
-    if validity.left.is_negative() {
-        let help = "The certificates that this CA issued are no longer accepted. Replace its name \
-                    with a new one in the module's `certificate_authorities`, and apply.";
-        return Some(Diagnostic::warning("A CA certificate has expired", detail).help(help));
-    }
-    let help = "All certificates that this CA issued stop working when it expires. To rotate the \
-                CA, append a new name to the module's `certificate_authorities`, and apply. The \
-                plan shows the next step.";
-    Some(Diagnostic::warning("A CA certificate expires soon", detail).help(help))
 }
 
 #[cfg(test)]

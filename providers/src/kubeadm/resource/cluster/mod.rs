@@ -364,6 +364,14 @@ pub fn is_managed(object: &Value) -> bool {
     DeclaredAttrs::of(object).control_plane_endpoint().is_some()
 }
 
+/// Returns the lifetime of the certificates that Quorate has kubeadm issue, if it runs kubeadm.
+pub fn certificate_lifetime(object: &Value) -> Option<time::Duration> {
+    if !is_managed(object) {
+        return None;
+    }
+    Some(Declared::of(object).ok()?.certificate_lifetime())
+}
+
 /// Returns true if a control plane that Quorate would have to rebuild has no captured keys.
 pub fn lacks_keys(object: &Value) -> bool {
     let has_nodes = !real_nodes(object).is_empty();
