@@ -182,6 +182,17 @@ variable "encryption_keys" {
   description = "The names of the keys that encrypt Secrets in etcd, such as [\"key1\"]. Quorate generates and seals a key for each new name. The first key encrypts, and all of them decrypt. The name identity stands for plaintext."
 }
 
+variable "existing_ca_fingerprints" {
+  type        = list(string)
+  default     = null
+  description = "To create the control plane with keys that you have placed in /etc/kubernetes/pki on a node, the SHA-256 fingerprints of the certificates in its ca.crt. Without them, the plan refuses a CA that is not in the state. Remove this input once the cluster exists."
+
+  validation {
+    condition     = alltrue([for fingerprint in coalesce(var.existing_ca_fingerprints, []) : can(regex("^[0-9a-fA-F]{64}$", replace(fingerprint, ":", "")))])
+    error_message = "A fingerprint has 64 hexadecimal digits. To print it, run: openssl x509 -noout -fingerprint -sha256 -in ca.crt"
+  }
+}
+
 variable "ignore_preflight_errors" {
   type        = list(string)
   default     = []

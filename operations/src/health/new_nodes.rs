@@ -196,6 +196,12 @@ impl<'p> ClusterNodes<'p> {
         let mut found = Vec::new();
         let mut peers = Vec::new();
         let mut pullers = Vec::new();
+        if let Some((machine, planned)) = first
+            && !is_rebuild
+        {
+            let problem = machine.judge_first(&planned.node);
+            found.extend(problem.map(|problem| problem.about(cluster.addr.to_string())));
+        }
         for (machine, PlannedNode { host, node, subject }) in &read {
             let provided = Provided::by_plan(objects, node, host);
             let resolver = if with_other_resolver.contains(host) {

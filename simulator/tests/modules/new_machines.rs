@@ -3,6 +3,7 @@
 use quorate_engine::scope::PlanOptions;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Inventory, PackageManager, Requirement, Resolver, RunningContainerd};
+use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{Fake, HostFault};
 
 use crate::control_plane::read;
@@ -151,10 +152,9 @@ async fn earlier_installation_is_named_and_never_taken_for_the_cluster() {
 
 #[tokio::test(start_paused = true)]
 async fn own_files_are_no_leftovers() {
-    // The keys that a user has placed, the files of a member, and those of an interrupted run.
+    // The files of a member, and those of an interrupted run.
     for names in [
-        &["pki/ca.key", "pki/sa.key", "pki/front-proxy-ca.key"][..],
-        &["manifests/etcd.yaml", "pki/etcd/ca.key", "/var/lib/etcd/member"],
+        &["manifests/etcd.yaml", "pki/etcd/ca.key", "/var/lib/etcd/member"][..],
         &["admin.conf", "quorate-init.yaml"],
     ] {
         let (bench, hosts, _) = machines().await;
@@ -197,15 +197,56 @@ async fn status_reports_a_containerd_with_known_bugs() {
     assert!(found.diagnostic.detail.contains("on cp0 lacks this fix:\n  2.3.8: On Ubuntu 26.04"));
 }
 
+fn confirming(fingerprints: &[&str]) -> String {
+    config(&[FIRST], &format!("{VERSION}\nexisting_ca_fingerprints = {fingerprints:?}"))
+}
+
 #[tokio::test(start_paused = true)]
-async fn ca_that_no_state_has_is_announced_and_needs_its_key() {
+async fn ca_that_no_state_has_needs_its_key() {
     let (bench, hosts, _) = machines().await;
-    let hcl = config(&[FIRST], VERSION);
     let now = bench.env.now;
     hosts[1].world().put_certificate(CA, now - DAY..now + DAY);
+    let hcl = config(&[FIRST], VERSION);
     assert_refused(&bench, &hcl, &["infra1 has /etc/kubernetes/pki/ca.crt without its key"]).await;
-    hosts[1].put("/etc/kubernetes/pki/ca.key", 0o600, b"key");
-    assert!(warnings(&bench, &hcl).await.contains("Cluster gets an existing CA"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn ca_that_no_state_has_is_used_only_once_its_fingerprint_is_confirmed() {
+    let (bench, hosts, _) = machines().await;
+    hosts[1].world().put_kubernetes_ca();
+    report_files(&hosts[1], &["pki/ca.key", "pki/sa.key", "pki/front-proxy-ca.key"]);
+    let pem = hosts[1].world().text(CA).unwrap().to_owned();
+    let fingerprint = Certificate::from_pem(&pem).unwrap().fingerprint();
+    for hcl in [config(&[FIRST], VERSION), confirming(&[&"0".repeat(64)])] {
+        assert_refused(&bench, &hcl, &["unconfirmed CA", &fingerprint]).await;
+    }
+
+    // A second certificate in the file would be trusted too.
+    let now = bench.env.now;
+    hosts[1].world().put_certificate("/tmp/other.crt", now - DAY..now + DAY);
+    let other = hosts[1].world().text("/tmp/other.crt").unwrap().to_owned();
+    hosts[1].put(CA, 0o600, format!("{pem}{other}").as_bytes());
+    assert_refused(&bench, &confirming(&[&fingerprint]), &["unconfirmed CA"]).await;
+    hosts[1].put(CA, 0o600, pem.as_bytes());
+
+    let pairs: Vec<&str> = (0..64).step_by(2).map(|at| &fingerprint[at..at + 2]).collect();
+    converge(&bench, &confirming(&[&pairs.join(":").to_uppercase()])).await;
+    assert_eq!(hosts[1].world().text(CA), Some(&*pem));
+    assert_eq!(bench.apply(&config(&[FIRST], VERSION)).await.steps, Vec::<String>::new());
+}
+
+#[tokio::test(start_paused = true)]
+async fn confirmed_ca_that_no_node_has_is_not_replaced_by_a_new_one() {
+    let (bench, _, _) = machines().await;
+    assert_refused(&bench, &confirming(&[&"0".repeat(64)]), &["Confirmed CA is on no node"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn service_account_key_that_was_left_behind_is_refused() {
+    let (bench, hosts, _) = machines().await;
+    report_files(&hosts[1], &["pki/sa.key"]);
+    let hcl = config(&[FIRST], VERSION);
+    assert_refused(&bench, &hcl, &["infra1 has /etc/kubernetes/pki/sa.key, but no CA"]).await;
 }
 
 #[tokio::test(start_paused = true)]

@@ -7,6 +7,7 @@ use quorate_engine::provider::host_checks::Proposed;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Inventory, Look, PackageManager, Query, Reply, WantContent};
 
+use super::existing_keys::ExistingKeys;
 use super::resolver::{self, ResolverUse};
 use crate::attrs;
 use crate::host::leftovers::KubeadmFiles;
@@ -118,9 +119,8 @@ impl Machine {
             readiness.problems.extend(self.orphaned_api_server(expected.node));
         }
         let is_new = leftovers.is_none() && !expected.node.has_own_files;
-        let mut found = Vec::from_iter(leftovers);
+        let mut found = Vec::from_iter(leftovers.or_else(|| self.unrecorded_ca(expected)));
         if is_new {
-            found.extend(self.unrecorded_ca(expected));
             found.extend(self.other_network(expected));
         }
         found.extend(readiness.judge(None).err().map(|refusal| refusal.diagnostic));
@@ -154,30 +154,37 @@ impl Machine {
         is_other_installation.then(|| files.error(&self.host.name))
     }
 
-    /// kubeadm takes a CA that it finds. A user places one on purpose to rebuild a cluster, but one
-    /// that was left behind would let its old holders into the new cluster.
-    fn unrecorded_ca(&self, expected: &Expectations<'_>) -> Option<Diagnostic> {
-        let is_interrupted =
-            KubeadmFiles::of(&self.facts.facts).is_some_and(|it| it.is_interrupted());
-        if self.ca.is_none() || expected.ca.is_some() || is_interrupted {
+    /// Returns the error about the keys of the node on which `kubeadm init` creates a new cluster.
+    pub fn judge_first(&self, node: &NewNode) -> Option<Diagnostic> {
+        if self.resumes_setup(node) || self.leftovers(None).is_some() {
             return None;
         }
-        let host = &self.host;
-        if !self.has_ca_key {
-            let detail = format!(
-                "{host} has {CA} without its key, as a former worker does. kubeadm would take it \
-                 for the CA of the new cluster, and fail. Nothing was changed."
-            );
-            let error = Diagnostic::error("Host has the CA of another cluster", detail);
-            return Some(error.help("Delete that file, unless that cluster still uses the host."));
+        self.existing_keys(node).check_first_node()
+    }
+
+    fn unrecorded_ca(&self, expected: &Expectations<'_>) -> Option<Diagnostic> {
+        if expected.ca.is_some() || self.resumes_setup(expected.node) {
+            return None;
         }
-        let detail = format!(
-            "{host} has a CA in {CA} that is not in the state. kubeadm will use it, so whoever has \
-             its key or an admin kubeconfig from it can control the cluster."
-        );
-        let help = "Unless you have placed these keys for a rebuild, delete the files in \
-                    /etc/kubernetes/pki on that host, but not the directory etcd.";
-        Some(Diagnostic::warning("Cluster gets an existing CA", detail).help(help))
+        self.existing_keys(expected.node).check_ca(expected.node.is_control_plane)
+    }
+
+    /// Returns true if an earlier run of this state may have had kubeadm generate the keys. A run
+    /// that failed at a gate has not, so keys that have appeared since are somebody else's.
+    fn resumes_setup(&self, node: &NewNode) -> bool {
+        let files = KubeadmFiles::of(&self.facts.facts);
+        node.has_own_files && files.is_none_or(|files| files.is_interrupted())
+    }
+
+    fn existing_keys<'a>(&'a self, node: &'a NewNode) -> ExistingKeys<'a> {
+        let files = KubeadmFiles::of(&self.facts.facts);
+        ExistingKeys {
+            host: &self.host,
+            ca: self.ca.as_deref(),
+            has_ca_key: self.has_ca_key,
+            other_keys: files.map(|files| files.other_signing_keys()).unwrap_or_default(),
+            confirmed: &node.confirmed_cas,
+        }
     }
 
     /// The runtime uses the first configuration by name, and `kubeadm reset` deletes none. The node

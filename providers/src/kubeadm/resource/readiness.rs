@@ -42,6 +42,8 @@ pub struct NewNode {
     pub image_repository: String,
     /// True if an earlier run has set up this node there, or begun to.
     pub has_own_files: bool,
+    /// The fingerprints of the CAs that a new cluster may find on it.
+    pub(crate) confirmed_cas: Vec<String>,
     binaries: BinarySource,
     waived: Vec<WaivableCheck>,
 }
@@ -167,6 +169,7 @@ impl NewNode {
             address: Some(address),
             image_repository: DEFAULT_REPOSITORY.to_owned(),
             has_own_files: false,
+            confirmed_cas: Vec::new(),
             binaries: BinarySource::Quorate(version.to_owned()),
             waived: Vec::new(),
         }
@@ -220,6 +223,7 @@ impl NewNode {
             address: nodes.get(name).and_then(|node| node.address.clone()),
             image_repository: repository.unwrap_or_else(|| DEFAULT_REPOSITORY.to_owned()),
             has_own_files: false,
+            confirmed_cas: ControlPlaneAttrs::of(cluster).existing_ca_fingerprints().unwrap_or_default(),
             binaries,
             waived: waived.map(|(check, _)| check).collect(),
         })

@@ -13,7 +13,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 18] = [
+const CONTROL_PLANE: [Input; 19] = [
     [
         "etcd",
         "module.etcd",
@@ -54,6 +54,11 @@ const CONTROL_PLANE: [Input; 18] = [
     ],
     ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
+    [
+        "existing_ca_fingerprints",
+        "null",
+        r#"["5d1c0a6e93b7f2445d1c0a6e93b7f2445d1c0a6e93b7f2445d1c0a6e93b7f244"]"#,
+    ],
     ["ignore_preflight_errors", r#"["Mem"]"#, r#"["NumCPU"]"#],
     ["skip_phases", r#"["addon/coredns"]"#, r#"["addon/kube-proxy"]"#],
 ];
