@@ -24,6 +24,9 @@ module "etcd" {
 
   # Daily snapshots on each host. Add `s3` to upload them to a bucket.
   snapshots = { schedule = "daily", keep = 7 }
+
+  # Certificates last ten years, like their CA.
+  certificate_validity_hours = 87600
 }
 
 output "endpoints" {

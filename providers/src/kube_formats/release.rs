@@ -11,7 +11,7 @@ pub const DATA_DIR: &str = "/var/lib/etcd";
 pub const CERTIFICATES_DIR: &str = "/etc/kubernetes/pki";
 
 /// The release that added kubeadm's v1beta4 API, with `extraEnvs` and `extraArgs` as a list.
-pub(crate) const V1BETA4: Since = Since::minor(31);
+pub const V1BETA4: Since = Since::minor(31);
 
 impl KubernetesVersion {
     /// The tag of the etcd image that kubeadm deploys by default. A kubeadm that is newer than the

@@ -34,6 +34,10 @@ use crate::run::session::with_hosts;
 pub const CONFIGURATION: &str = "main.hcl";
 /// The input that schedules snapshots.
 pub const SNAPSHOTS: &str = r#"snapshots = { schedule = "daily", keep = 7 }"#;
+/// The comment on [`CERTIFICATE_INPUTS`].
+pub const CERTIFICATE_COMMENT: &str = "Certificates last ten years, like their CA.";
+/// With certificates for a year, a cluster would stop a year after its last apply.
+pub const CERTIFICATE_INPUTS: &str = "certificate_validity_hours = 87600";
 const IGNORE_FILE: &str = ".gitignore";
 const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
 output "endpoints" {
@@ -286,6 +290,7 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
     }
     let comment = "Daily snapshots on each host. Add `s3` to upload them to a bucket.";
     add(comment, SNAPSHOTS);
+    add(CERTIFICATE_COMMENT, CERTIFICATE_INPUTS);
     text
 }
 
@@ -357,9 +362,9 @@ mod tests {
     #[test]
     fn configuration_is_valid_and_formatted_and_lists_all_members() {
         for (given, user, runner, lines) in [
-            (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 23),
-            (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 24),
-            (&["a=203.0.113.6,10.0.0.6"][..], None, Runner::Systemd, 34),
+            (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 26),
+            (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 27),
+            (&["a=203.0.113.6,10.0.0.6"][..], None, Runner::Systemd, 37),
         ] {
             let members = members(given);
             assert_eq!(user_of(&members).unwrap(), user);

@@ -5,10 +5,14 @@ use std::collections::BTreeSet;
 use quorate_engine::source::Sources;
 use quorate_engine::syntax;
 use quorate_providers::downloads::DEFAULT_VERSION;
+use quorate_providers::kube_formats::release::V1BETA4;
+use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::kubeadm::checks::subnets::Subnets;
 use quorate_providers::modules::Runner;
 
-use super::configuration::{CONFIGURATION, EtcdArgs, SNAPSHOTS, literal, quoted};
+use super::configuration::{
+    CERTIFICATE_COMMENT, CERTIFICATE_INPUTS, CONFIGURATION, EtcdArgs, SNAPSHOTS, literal, quoted,
+};
 use super::kubernetes::KubernetesArgs;
 use super::machine::{MemberArg, SshHosts};
 use super::pod_network::{CNI_FILE, PodNetwork};
@@ -105,6 +109,7 @@ impl Layout<'_> {
         if self.kubernetes.shares_machine_with(self.members) {
             lines.extend(SHARED_INPUTS.map(str::to_owned));
         }
+        lines.push(format!("\n# {CERTIFICATE_COMMENT}\n{CERTIFICATE_INPUTS}"));
         block(r#"module "etcd""#, &lines)
     }
 
@@ -136,6 +141,11 @@ impl Layout<'_> {
         if let Some(services) = self.subnets.services {
             subnets += &format!(", serviceSubnet = \"{services}\"");
         }
+        let lifetime = if self.can_set_certificate_lifetime() {
+            "\n\ncertificateValidityPeriod = \"87600h\" # ten years, like the CA"
+        } else {
+            ""
+        };
         format!(
             "
             # The locals are in {HARDENING_FILE}.
@@ -145,9 +155,15 @@ impl Layout<'_> {
               networking = {{ {subnets} }}
               apiServer = local.api_server
               controllerManager = local.controller_manager
-              scheduler = local.scheduler
+              scheduler = local.scheduler{lifetime}
             }}"
         )
+    }
+
+    /// An older kubeadm has no such field, and always issues its certificates for a year.
+    fn can_set_certificate_lifetime(&self) -> bool {
+        let version = self.kubernetes.version().parse::<KubernetesVersion>();
+        version.is_ok_and(|version| version.has(&V1BETA4))
     }
 }
 
@@ -248,6 +264,14 @@ mod tests {
             let text = written(arguments).unwrap();
             let inputs = ["control_plane_endpoint", "manifests"];
             assert_eq!(inputs.map(|input| text.contains(input)), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn certificates_of_kubeadm_last_as_long_as_the_ca_if_it_can_issue_such() {
+        for (version, is_set) in [("1.30.4", false), ("1.31.0", true)] {
+            let text = written(&format!("-node a=10.0.0.6 -kubernetes-version={version}")).unwrap();
+            assert_eq!(text.contains("certificateValidityPeriod"), is_set, "{text}");
         }
     }
 

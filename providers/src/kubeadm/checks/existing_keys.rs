@@ -12,7 +12,8 @@ use crate::tls::Certificate;
 
 /// The input that confirms a CA.
 const INPUT: &str = "existing_ca_fingerprints";
-const DELETE: &str = "delete the files in /etc/kubernetes/pki on that host, but not the directory etcd";
+const DELETE: &str =
+    "delete the files in /etc/kubernetes/pki on that host, but not the directory etcd";
 
 /// The keys on a machine of a cluster whose own keys are not in the state.
 pub(super) struct ExistingKeys<'a> {

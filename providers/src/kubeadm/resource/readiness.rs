@@ -223,7 +223,9 @@ impl NewNode {
             address: nodes.get(name).and_then(|node| node.address.clone()),
             image_repository: repository.unwrap_or_else(|| DEFAULT_REPOSITORY.to_owned()),
             has_own_files: false,
-            confirmed_cas: ControlPlaneAttrs::of(cluster).existing_ca_fingerprints().unwrap_or_default(),
+            confirmed_cas: ControlPlaneAttrs::of(cluster)
+                .existing_ca_fingerprints()
+                .unwrap_or_default(),
             binaries,
             waived: waived.map(|(check, _)| check).collect(),
         })

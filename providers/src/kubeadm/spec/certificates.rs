@@ -121,7 +121,8 @@ pub fn parse(replies: &[Reply]) -> Vec<NodeCertificate> {
             "front-proxy-client" => end_of_front_proxy_ca,
             _ => end_of_cluster_ca,
         };
-        let is_capped = end_of_ca.is_some_and(|end| ca_expiry::is_capped(certificate.not_after, end));
+        let is_capped =
+            end_of_ca.is_some_and(|end| ca_expiry::is_capped(certificate.not_after, end));
         if is_capped && certificate.renewal == Renewal::Kubeadm {
             certificate.renewal = Renewal::Manual;
         }

@@ -151,7 +151,8 @@ impl Signers {
             let signed = self.sign_object_ahead(ca, &planned.after, env).map_err(about)?;
             let Some(info) = signed else { continue };
             // A recovery or an unattended renewal needs the certificate even if it is due at once.
-            let is_attended = plan.options.goal == Goal::Converge && !plan.options.is_part_of_restore;
+            let is_attended =
+                plan.options.goal == Goal::Converge && !plan.options.is_part_of_restore;
             if is_attended && !super::ca_expiry::is_capped_by(ca, info.not_after.unix_timestamp()) {
                 let left = info.not_after - moment(env.now());
                 check_signed_window(&planned.after, left).map_err(about)?;

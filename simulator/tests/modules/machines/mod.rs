@@ -2,6 +2,7 @@
 
 mod api_proxy;
 mod kills;
+mod left_alone;
 mod lost_state;
 mod manifests;
 mod node_plans;

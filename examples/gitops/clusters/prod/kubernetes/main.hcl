@@ -13,6 +13,9 @@ module "etcd" {
   snapshots     = { schedule = "daily", keep = 7 } # add `s3` to upload them to a bucket
   data_dir      = "/var/lib/quorate-etcd"          # `kubeadm reset` empties /var/lib/etcd
   unit_settings = { CPUWeight = 10000, IOWeight = 10000, OOMScoreAdjust = -999 }
+
+  # Certificates last ten years, like their CA.
+  certificate_validity_hours = 87600
 }
 
 module "preparation" {
@@ -41,5 +44,7 @@ module "kubernetes" {
     apiServer         = local.api_server
     controllerManager = local.controller_manager
     scheduler         = local.scheduler
+
+    certificateValidityPeriod = "87600h" # ten years, like the CA
   }
 }
