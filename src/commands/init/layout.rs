@@ -233,9 +233,8 @@ mod tests {
     #[test]
     fn command_in_the_readme_writes_the_example_in_the_readme() {
         let readme = include_str!("../../../README.md");
-        let block = |start| readme.split_once(start).unwrap().1.split_once("```").unwrap().0;
-        let text = written(block("```sh\nquorate init ").lines().next().unwrap()).unwrap();
-        assert_eq!(text, block("```hcl\n"));
+        let arguments = readme.lines().find_map(|line| line.strip_prefix("quorate init ")).unwrap();
+        let text = written(arguments).unwrap();
         assert_eq!(text, include_str!("../../../examples/three-machines/main.hcl"));
     }
 

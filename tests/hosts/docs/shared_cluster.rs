@@ -197,10 +197,11 @@ impl SharedCluster {
     }
 }
 
-/// Returns the commands in the README's first block.
+/// Returns the README's commands that create a cluster.
 fn readme_commands() -> [&'static str; 4] {
     let mut blocks = include_str!("../../../README.md").split("```");
-    let block = blocks.find_map(|block| block.strip_prefix("sh\n")).unwrap();
+    let block = blocks.find(|block| block.starts_with("sh\nquorate init ")).unwrap();
+    let block = block.trim_start_matches("sh\n");
     Vec::from_iter(block.lines()).try_into().unwrap()
 }
 
