@@ -82,8 +82,10 @@ impl Run {
         self.simulation.write();
         self.wait();
         let (before, running) = (self.before(), self.simulation.running());
-        let turns = plan.iter().flat_map(|(plan, _)| &plan.turns).filter(|turn| !turn.is_done());
-        let planned: Vec<String> = turns.map(|turn| turn.host.to_string()).collect();
+        // A resumed turn may have only the API server of its machine left to restart.
+        let turns = plan.iter().flat_map(|(plan, _)| &plan.turns);
+        let of_members = turns.filter(|turn| turn.stops_member());
+        let planned: Vec<String> = of_members.map(|turn| turn.host.to_string()).collect();
         let words = plan.as_ref().map(|(_, request)| cli_args(request)).ok();
         let ended = timeout(time_limit, async { self.execute(plan?.0).await }).await;
         self.finish_sent_steps().await;

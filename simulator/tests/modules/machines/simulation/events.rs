@@ -236,9 +236,12 @@ impl Run {
         let not_replaced = self.desired.clone();
         self.lose(node);
         self.adopt(next);
-        let intermediate =
-            only_replaced.into_iter().chain([not_replaced, previous.clone(), without_node]);
-        self.converge(&Vec::from_iter(intermediate)).await
+        let mut intermediate = Vec::from_iter(only_replaced.clone());
+        intermediate.extend([not_replaced, previous.clone()]);
+        // Once an upgrade is reverted, the replacement that it has blocked can work.
+        intermediate.extend(only_replaced);
+        intermediate.push(without_node);
+        self.converge(&intermediate).await
     }
 
     /// Returns `None` if no spare machine is left.
