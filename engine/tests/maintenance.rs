@@ -1,7 +1,7 @@
 //! Maintenance steps are journaled and interrupted like the steps of a plan.
 
-use quorate_engine::apply::{Conditions, Halt, StepRunner, Stop};
-use quorate_engine::provider::WaitStatus;
+use quorate_engine::apply::{Halt, StepRunner, Stop};
+use quorate_engine::provider::{Conditions, WaitStatus};
 use quorate_engine::world::{Expect, Host, Op, Step};
 use tokio::sync::watch;
 
@@ -25,7 +25,7 @@ async fn state_records_maintenance_progress() {
         state: &mut state,
         now: 0,
         stop: receiver,
-        conditions: Conditions { status: |_, _| WaitStatus::Met, activity: |_| None },
+        conditions: Conditions { status: |_, _, _| WaitStatus::Met, activity: |_| None },
     };
     bench.world.broken.lock().unwrap().insert("h2:/a".to_owned());
     let mut begun = 0;

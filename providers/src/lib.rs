@@ -38,3 +38,4 @@ mod tables;
 mod testing;
 pub mod tls;
 pub mod units;
+pub mod waits;

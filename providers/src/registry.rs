@@ -16,7 +16,7 @@ use crate::kubeadm::{
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
 use crate::state_recipients::StateRecipients;
-use crate::{etcd, host, kubeadm};
+use crate::{etcd, host, kubeadm, waits};
 
 /// Lists every resource type and data source type, with the verifier. Commands use
 /// `quorate_operations::registry`, which adds the checks that query hosts.
@@ -48,6 +48,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmNode))
         .resource(Arc::new(KubernetesManifest))
         .machines(Arc::new(RollingMachines))
+        .conditions(waits::CONDITIONS)
         .verifier(verify, safeguards);
     registry
 }
@@ -65,27 +66,6 @@ fn verify(plan: &ScheduledPlan<'_>) -> Vec<Diagnostic> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn no_type_lets_an_unknown_wait_pass() {
-        use quorate_engine::provider::WaitStatus;
-        use quorate_engine::value::Value;
-        use quorate_engine::world::{Op, Step};
-
-        let wait = Step::local(Op::Await {
-            condition: "a gate that nobody evaluates".into(),
-            what: String::new(),
-            asks: Vec::new(),
-            progress: Vec::new(),
-            limit: std::time::Duration::ZERO,
-            retry: None,
-        });
-        let registry = resource_types();
-        for kind in registry.resource_kinds() {
-            let resource = registry.find_resource(kind).unwrap();
-            assert_ne!(resource.wait_status(&Value::NULL, &wait, &[]), WaitStatus::Met, "{kind}");
-        }
-    }
 
     #[test]
     fn attributes_are_unique_and_documented() {

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use quorate_engine::apply::{Progress, StepRunner};
 use quorate_engine::state::LockedState;
 use quorate_engine::world::{Act as _, Host};
-use quorate_operations::rolling::WAITS;
+use quorate_providers::waits::CONDITIONS;
 use quorate_transport::Hosts;
 
 use crate::keys::identity::now;
@@ -27,7 +27,7 @@ pub async fn begin<'a>(
     interrupts.begin_changes();
     let operation = state.holder().operation.as_str().into();
     let stop = interrupts.stop.clone();
-    Ok(StepRunner { operation, world, state, now: now(), stop, conditions: WAITS })
+    Ok(StepRunner { operation, world, state, now: now(), stop, conditions: CONDITIONS })
 }
 
 /// Returns a function that prints the progress of steps. It ignores write errors so that they

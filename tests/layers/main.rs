@@ -21,7 +21,7 @@ fn engine_stages_import_only_earlier_ones() {
 fn providers_import_only_lower_layers() {
     let layers = "advice builtin_block lint release_catalog rules seal tables units attrs \
                   state_recipients import_id backend tls kube_formats etcd_api host modules \
-                  kubelet pki kubeadm etcd downloads service_clients registry";
+                  kubelet pki kubeadm etcd waits downloads service_clients registry";
     assert_layers("providers", &[], layers);
 }
 

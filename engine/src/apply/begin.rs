@@ -37,8 +37,7 @@ impl Coordinator<'_> {
         let task = Task {
             index,
             addr,
-            reader: self.sources[index].reader.clone(),
-            machines: self.run.inputs.registry.machines.clone(),
+            conditions: self.run.inputs.registry.conditions,
             advice: protections.find_map(|protection| protection.advice.clone()),
             world: self.run.world.clone(),
             env: self.run.env.clone(),

@@ -51,7 +51,7 @@ use replacement::Previous;
 use task::{Done, Intent, Task, Work};
 
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
-pub use step_runner::{Conditions, Halt, StepRunner};
+pub use step_runner::{Halt, StepRunner};
 pub use wait::Progress;
 
 /// The user's request to stop a run.

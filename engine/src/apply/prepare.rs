@@ -46,11 +46,9 @@ impl Coordinator<'_> {
             Change::Update { planned, .. } if request.is_none() => {
                 Ok(Work::Record(Some(planned.after.clone())))
             }
-            Change::Delete { steps, .. } => {
-                Ok(Work::Delete { steps: steps.clone(), resource: resource()? })
-            }
+            Change::Delete { steps, .. } => Ok(Work::Delete { steps: steps.clone() }),
             Change::Replace { destroy, .. } if matches!(self.part(job, index), Part::Remove(_)) => {
-                Ok(Work::Delete { steps: destroy.clone(), resource: resource()? })
+                Ok(Work::Delete { steps: destroy.clone() })
             }
             // The successor is a new object, so it has no prior value.
             Change::Replace { planned, .. } => self.replan(index, resource()?, planned, None),

@@ -8,21 +8,11 @@ use tokio::sync::watch;
 
 use super::wait::{Progress, Wait, WaitError};
 use super::{Stop, batch, safeguards, stopped};
-use crate::provider::WaitStatus;
+use crate::provider::Conditions;
 use crate::provider::sensitive::Secrets;
 use crate::state::{Checkpoint, Entry, LockedState, StepProgress, StoreError};
-use crate::value::Text;
-use crate::world::activity::Activity;
+use crate::value::{Text, Value};
 use crate::world::{Act, Host, Op, Reply, Step, WorldError, join_all};
-
-/// Interprets the replies to the queries of [`Op::Await`] steps.
-#[derive(Clone, Copy)]
-pub struct Conditions {
-    /// See [`crate::provider::Resource::wait_status`].
-    pub status: fn(&Step, &[Reply]) -> WaitStatus,
-    /// See [`crate::provider::Resource::activity`].
-    pub activity: fn(&[Reply]) -> Option<Activity>,
-}
 
 /// Runs the steps of a command outside a plan of objects.
 pub struct StepRunner<'a> {
@@ -204,7 +194,7 @@ impl StepRunner<'_> {
             stop: self.stop.clone(),
             secrets: Secrets::default(),
             allows_reboot: true,
-            status: |replies: &[Reply]| (self.conditions.status)(step, replies),
+            status: |replies: &[Reply]| (self.conditions.status)(&Value::NULL, step, replies),
             activity: &self.conditions.activity,
             report: |progress: Progress<'_>| report.borrow_mut()(progress),
         };

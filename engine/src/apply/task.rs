@@ -11,11 +11,9 @@ use crate::advice::{Help, Quorate, Scope, help};
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
 use crate::event::{Event, Events};
-use crate::plan::Reader;
-use crate::provider::machines::Machines;
 use crate::provider::sensitive::Secrets;
 use crate::provider::{
-    DataSource, Env, IssuedCertificate, RealizeRequest, Realized, Resource, Rollback,
+    Conditions, DataSource, Env, IssuedCertificate, RealizeRequest, Realized, Resource, Rollback,
 };
 use crate::value::Value;
 use crate::world::{Act, Ask, FailureEffect, Host, Look, Op, Reply, Step, WorldError, join_all};
@@ -42,7 +40,7 @@ pub(super) enum Work {
     /// Creates or updates an object.
     Apply { resource: Arc<dyn Resource>, request: RealizeRequest },
     /// Removes an object.
-    Delete { steps: Vec<Step>, resource: Arc<dyn Resource> },
+    Delete { steps: Vec<Step> },
     /// Records an object as observed, or forgets it. Only the state changes.
     Record(Option<Value>),
     /// Reads a data source.
@@ -54,7 +52,7 @@ impl Work {
     pub fn steps(&self) -> &[Step] {
         match self {
             Work::Apply { request, .. } => &request.planned.steps,
-            Work::Delete { steps, .. } => steps,
+            Work::Delete { steps } => steps,
             Work::Read { .. } | Work::Record(_) => &[],
         }
     }
@@ -114,10 +112,7 @@ pub(super) struct Failure {
 pub(super) struct Task {
     pub index: usize,
     pub addr: InstanceAddr,
-    /// The member that reads the object's files. Its resource type evaluates the checks it added.
-    pub reader: Option<Reader>,
-    /// Evaluates the waits that protect the machine.
-    pub machines: Option<Arc<dyn Machines>>,
+    pub conditions: Conditions,
     /// See [`crate::provider::machines::Protection::advice`].
     pub advice: Option<Help>,
     pub world: Arc<dyn Act>,
@@ -142,9 +137,7 @@ impl Task {
             Work::Apply { resource, request } => {
                 self.create_or_update(resource, request).await.map(Some)
             }
-            Work::Delete { steps, resource } => {
-                self.run_steps(&*resource, &Value::NULL, &steps).await.map(|_| None)
-            }
+            Work::Delete { steps } => self.run_steps(&Value::NULL, &steps).await.map(|_| None),
             Work::Record(value) => Ok(value),
             Work::Read { data, configured } => self.read(&*data, configured).await.map(Some),
         };
@@ -191,10 +184,10 @@ impl Task {
         // The type may have filled in contents, but must not run a step that the user has not seen.
         require_planned_steps(&self.addr, &steps, &approved)?;
         self.record_certificates(resource.certificates(&self.addr, &after)).await?;
-        let replies = match self.run_steps(&*resource, &after, &steps).await {
+        let replies = match self.run_steps(&after, &steps).await {
             Ok(replies) => replies,
             Err(failure) => {
-                return Err(self.roll_back(&*resource, &after, rollback, failure).await);
+                return Err(self.roll_back(&after, rollback, failure).await);
             }
         };
         let value = resource.finish(after, &steps, &replies);
@@ -209,7 +202,6 @@ impl Task {
     /// longer use.
     async fn roll_back(
         &mut self,
-        resource: &dyn Resource,
         after: &Value,
         rollback: Option<Rollback>,
         mut failure: Diagnostic,
@@ -231,7 +223,7 @@ impl Task {
         // change. With all steps counted as begun, those of the rollback request no journal entry.
         let begun = self.begun;
         self.begun = usize::MAX;
-        let outcome = self.run_steps(resource, after, &steps).await;
+        let outcome = self.run_steps(after, &steps).await;
         self.begun = begun;
         self.done = failed_step;
         let result = match outcome {
@@ -278,7 +270,6 @@ impl Task {
     /// crash. `after` is the planned object, which waits compare the host with.
     async fn run_steps(
         &mut self,
-        resource: &dyn Resource,
         after: &Value,
         steps: &[Step],
     ) -> Result<Vec<Vec<Reply>>, Diagnostic> {
@@ -295,7 +286,7 @@ impl Task {
                     self.journal_intent(1).await?;
                     self.touched |= retry.is_some();
                     self.report(Progress::Started(step));
-                    replies.push(self.wait(resource, after, step).await?);
+                    replies.push(self.wait(after, step).await?);
                     self.done += 1;
                 }
                 (Op::Call { .. }, Some(host)) => {
@@ -316,25 +307,13 @@ impl Task {
         Ok(replies)
     }
 
-    /// Polls the hosts until the resource type reports that the condition is met.
+    /// Polls the hosts until the condition is met.
     ///
     /// A condition that fails or times out sets `is_refused`, which permits a rollback. An
     /// interrupt or an unreachable host does not.
-    async fn wait(
-        &mut self,
-        resource: &dyn Resource,
-        after: &Value,
-        step: &Step,
-    ) -> Result<Vec<Reply>, Diagnostic> {
-        let status = |replies: &[Reply]| {
-            // A wait that the reading member added is unknown to the object's own resource type.
-            let reader_status =
-                self.reader.as_ref().and_then(|reader| reader.check_status(step, replies));
-            reader_status
-                .or_else(|| self.machines.as_ref()?.check_status(step, replies))
-                .unwrap_or_else(|| resource.wait_status(after, step, replies))
-        };
-        let activity = &|replies: &[Reply]| resource.activity(replies);
+    async fn wait(&mut self, after: &Value, step: &Step) -> Result<Vec<Reply>, Diagnostic> {
+        let status = |replies: &[Reply]| (self.conditions.status)(after, step, replies);
+        let activity = &self.conditions.activity;
         let wait = Wait {
             step,
             world: &*self.world,

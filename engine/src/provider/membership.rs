@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::host_checks::ClusterObject;
-use super::{DestroyRequest, Planned, Seen, WaitStatus};
+use super::{DestroyRequest, Planned, Seen};
 use crate::addr::InstanceAddr;
 use crate::advice::{AdvisedCommand, Help, Quorate};
 use crate::diag::Diagnostic;
@@ -71,11 +71,6 @@ pub trait Membership: Send + Sync {
         planned: Planned,
     ) -> Planned {
         planned
-    }
-
-    /// Evaluates a wait that [`Membership::protect`] added. Returns `None` for other steps.
-    fn check_status(&self, _step: &Step, _replies: &[Reply]) -> Option<WaitStatus> {
-        None
     }
 
     /// Returns the queries that show what is left of a former member on its lost host.

@@ -329,6 +329,25 @@ impl WaitStatus {
     }
 }
 
+/// Interprets the replies to the queries of all [`crate::world::Op::Await`] steps, whichever job or
+/// command runs them.
+#[derive(Clone, Copy)]
+pub struct Conditions {
+    /// Evaluates a step's condition against the latest replies. The value is the planned object of
+    /// the job. It is null for a removal, and outside a plan of objects.
+    pub status: fn(&Value, &Step, &[Reply]) -> WaitStatus,
+    /// Interprets the replies to one group of a wait's `progress` queries. Returns `None` if the
+    /// process does no work that could meet the condition.
+    pub activity: fn(&[Reply]) -> Option<Activity>,
+}
+
+/// Fails every wait.
+impl Default for Conditions {
+    fn default() -> Conditions {
+        Conditions { status: |_, _, _| WaitStatus::unevaluated(), activity: |_| None }
+    }
+}
+
 /// A resource type.
 pub trait Resource: Send + Sync {
     /// Returns the type's schema.
@@ -481,17 +500,6 @@ pub trait Resource: Send + Sync {
     /// Returns what the state keeps of a CA when an apply removes it. It must not be secret.
     fn removed_ca(&self, _addr: &InstanceAddr, _object: &Value) -> Option<RemovedCa> {
         None
-    }
-
-    /// Interprets the replies to one group of a wait's `progress` queries. Returns `None` if the
-    /// process does no work that could meet the condition.
-    fn activity(&self, _replies: &[Reply]) -> Option<Activity> {
-        None
-    }
-
-    /// Evaluates the condition of an [`crate::world::Op::Await`] step against the latest replies.
-    fn wait_status(&self, _after: &Value, _step: &Step, _replies: &[Reply]) -> WaitStatus {
-        WaitStatus::unevaluated()
     }
 
     /// Returns the object after its steps ran. For a wait step, `replies` holds the last poll.

@@ -8,7 +8,7 @@ use super::machines::{Machines, Worker};
 use super::membership::Membership;
 use super::scheduled_plan::{Safeguarder, Verifier};
 use super::schema::Schema;
-use super::{DataSource, Refusal, Resource};
+use super::{Conditions, DataSource, Refusal, Resource};
 use crate::addr::{BlockAddr, InstanceAddr, Mode};
 use crate::quorum::{MemberKey, MemberKeys};
 use crate::value::Value;
@@ -20,6 +20,7 @@ pub struct Registry {
     pub(crate) verifier: Option<(Verifier, Safeguarder)>,
     pub(crate) checks: Option<Arc<dyn Checks>>,
     pub(crate) machines: Option<Arc<dyn Machines>>,
+    pub(crate) conditions: Conditions,
     resources: BTreeMap<&'static str, Arc<dyn Resource>>,
     data: BTreeMap<&'static str, Arc<dyn DataSource>>,
 }
@@ -57,6 +58,12 @@ impl Registry {
     /// Sets the rolling procedure for the changes that disrupt a machine.
     pub fn machines(&mut self, machines: Arc<dyn Machines>) -> &mut Self {
         self.machines = Some(machines);
+        self
+    }
+
+    /// Sets the evaluation of all waits.
+    pub fn conditions(&mut self, conditions: Conditions) -> &mut Self {
+        self.conditions = conditions;
         self
     }
 

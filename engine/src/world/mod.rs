@@ -752,16 +752,16 @@ pub enum Op {
         /// A human-readable description, such as `promote infra3`.
         what: String,
     },
-    /// Polls until a condition is met. See [`crate::provider::Resource::wait_status`].
+    /// Polls until a condition is met. See [`crate::provider::Conditions`].
     Await {
-        /// The condition to wait for, which only the resource type interprets.
-        condition: Json,
+        /// The condition to wait for.
+        condition: WaitCondition,
         /// A human-readable description of the condition, such as `all 3 members are healthy`.
         what: String,
         /// The queries to poll.
         asks: Vec<Ask>,
         /// The queries that measure the progress of each process that the condition depends on. See
-        /// [`crate::provider::Resource::activity`].
+        /// [`crate::provider::Conditions::activity`].
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         progress: Vec<Vec<Ask>>,
         /// The timeout, which starts again with any progress.
@@ -771,6 +771,11 @@ pub enum Op {
         retry: Option<Box<Retry>>,
     },
 }
+
+/// The condition of an [`Op::Await`] step, which is opaque to the engine. The providers convert
+/// each kind of wait that they evaluate into one, so a step gets its condition with `.into()`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct WaitCondition(pub Json);
 
 /// A change that a cluster may put off, as Kubernetes does with an eviction. One long [`Op::Call`]
 /// could neither report what it waits for, nor be interrupted.

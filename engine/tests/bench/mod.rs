@@ -19,8 +19,8 @@ use quorate_engine::plan::{Action, Plan, schedule};
 use quorate_engine::prepare::prepare;
 use quorate_engine::provider::schema::{Attr, Schema};
 use quorate_engine::provider::{
-    DestroyRequest, Env, IssuedCertificate, Membership, PlanRequest, Planned, Refusal, Registry,
-    Resource, Seen, WaitStatus, terraform_data,
+    Conditions, DestroyRequest, Env, IssuedCertificate, Membership, PlanRequest, Planned, Refusal,
+    Registry, Resource, Seen, WaitStatus, terraform_data,
 };
 use quorate_engine::quorum::{
     MemberChange, MemberChangeKind, MemberKey, MemberView, ProbeResult, ViewedMember,
@@ -32,7 +32,7 @@ use quorate_engine::state::{FileStore, Holder, LockedState, StoreError};
 use quorate_engine::value::{Text, Type, Value};
 use quorate_engine::world::{
     Act, Ask, Content, Expect, FailureEffect, FileReply, Host, Look, Op, Query, Reply, Step,
-    StepResults, WantContent, WorldError,
+    StepResults, WaitCondition, WantContent, WorldError,
 };
 
 /// In-memory hosts: file contents by `host:path`, an operation log, and the paths that fail.
@@ -214,7 +214,7 @@ impl Resource for Toy {
         };
         let wait = Op::Await {
             progress: Vec::new(),
-            condition: serde_json::Value::Null,
+            condition: WaitCondition(serde_json::Value::Null),
             what: "it is so".into(),
             asks: Resource::look(self, &after),
             limit: Duration::from_secs(1),
@@ -258,12 +258,12 @@ impl Resource for Toy {
     fn membership(&self) -> Option<&dyn Membership> {
         Some(self)
     }
+}
 
-    fn wait_status(&self, after: &Value, _: &Step, replies: &[Reply]) -> WaitStatus {
-        match self.seen(after, replies) {
-            Seen::Present(seen) if seen == *after => WaitStatus::Met,
-            _ => WaitStatus::Pending("it is otherwise".to_owned()),
-        }
+fn wait_status(after: &Value, _: &Step, replies: &[Reply]) -> WaitStatus {
+    match toy().seen(after, replies) {
+        Seen::Present(seen) if seen == *after => WaitStatus::Met,
+        _ => WaitStatus::Pending("it is otherwise".to_owned()),
     }
 }
 
@@ -408,6 +408,7 @@ impl Bench {
         let mut registry = Registry::default();
         terraform_data::register(&mut registry);
         registry.resource(Arc::new(toy()));
+        registry.conditions(Conditions { status: wait_status, activity: |_| None });
         Ok(Inputs {
             config: Arc::new(config),
             variables: BTreeMap::new(),

@@ -11,7 +11,7 @@ use quorate_engine::scope::{Extent, PlanOptions, Target};
 use quorate_engine::state::Entry;
 use quorate_engine::state::refactor::in_order;
 use quorate_engine::world::{Host, Step, WorldError};
-use quorate_providers::etcd::wait;
+use quorate_providers::waits;
 
 use super::kubernetes::or_only_etcd;
 use super::start_obstacles::joins_to_go_first;
@@ -179,7 +179,7 @@ impl<O: Operator> Restoring<'_, O> {
             state: self.state,
             now: run.inputs.now,
             stop: run.stop.clone(),
-            conditions: wait::CONDITIONS,
+            conditions: waits::CONDITIONS,
         };
         let report = |host: &Host, progress: Progress<'_>| match progress {
             Progress::Started(step) => run.events.emit(Event::HostStep { step: step.clone() }),

@@ -29,7 +29,7 @@ use quorate_transport::error;
 use turn::Method;
 
 pub use plan::{Plan, plan};
-pub use turn::{BOOT_ID, BOOT_TARGET, RestartTurn, WAITS};
+pub use turn::{BOOT_ID, BOOT_TARGET, RestartTurn};
 
 /// The arguments of `quorate restart` or `quorate reboot`.
 #[derive(Clone, Debug, Default)]

@@ -4,20 +4,17 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::apply::Conditions;
+use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::Disruption;
-use quorate_engine::provider::{Refusal, WaitStatus};
 use quorate_engine::quorum::MemberChange;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{
-    Host, Look, NodeEffect, Op, Query, Reply, Step, UnitVerb, WantContent, WorldError,
+    Host, Look, NodeEffect, Op, Query, Step, UnitVerb, WantContent, WorldError,
 };
 use quorate_providers::etcd::runner::systemd;
 use quorate_providers::etcd::spec::{data_dir, member};
-use quorate_providers::etcd::{activity, wait};
+use quorate_providers::host::incarnation::{IncarnationEnded, incarnation};
 use quorate_providers::host::{steps, unit};
-use quorate_providers::kubeadm;
-use serde_json::json;
 
 use super::Reboot;
 
@@ -26,8 +23,6 @@ pub const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 /// The unit that is active from the end of a boot to the start of a shutdown. It is ordered after
 /// the services, so systemd stops it before them. (systemd.target(5), bootup(7))
 pub const BOOT_TARGET: &str = "multi-user.target";
-/// The key of the condition that a member no longer has an incarnation.
-const ENDED: &str = "ended";
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The timeout of `-before`.
 const BEFORE_TIMEOUT: Duration = Duration::from_secs(3600);
@@ -163,7 +158,7 @@ impl Method {
             Method::Reboot(limit) => (format!("{host} is back with a new boot ID"), *limit),
             Method::Process { .. } => ("a new etcd process runs".to_owned(), PROCESS_TIMEOUT),
         };
-        let condition = json!({ ENDED: previous });
+        let condition = IncarnationEnded { previous: previous.to_owned() }.into();
         let asks = vec![steps::ask(host, self.query())];
         [
             restart,
@@ -179,37 +174,6 @@ impl Method {
 pub(super) fn require_shutdown(host: &Host, wait: &mut Step) {
     if let Op::Await { asks, .. } = &mut wait.op {
         asks.push(unit::ask(host, BOOT_TARGET));
-    }
-}
-
-/// Returns true if the query of [`require_shutdown`] shows that no shutdown has begun.
-fn is_staying_up(replies: &[Reply]) -> bool {
-    matches!(replies, [_boot_id, Reply::Unit(target)] if target.active == "active")
-}
-
-fn incarnation(replies: &[Reply]) -> Option<Text> {
-    match replies.first()? {
-        Reply::File(file) => Some(str::from_utf8(file.content.as_deref()?).ok()?.trim().into()),
-        Reply::Processes(pids) => Some(pids.first()?.to_string().into()),
-        _ => None,
-    }
-}
-
-/// Evaluates the waits for members, nodes and reboots.
-pub const WAITS: Conditions = Conditions { status: evaluate, activity: activity::of };
-
-fn evaluate(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
-    match (condition[ENDED].as_str(), incarnation(replies)) {
-        (None, _) => kubeadm::rollout::turns::status(step, replies)
-            .unwrap_or_else(|| wait::awaited(step, replies)),
-        (Some(previous), Some(now)) if *now != *previous => WaitStatus::Met,
-        (Some(_), Some(_)) if is_staying_up(replies) => WaitStatus::Failed(
-            "the connection was lost while the command was sent, and the host is not shutting down"
-                .to_owned(),
-        ),
-        (Some(_), Some(now)) => WaitStatus::Pending(format!("its ID is still {now}")),
-        (Some(_), None) => WaitStatus::Pending("it has not started".to_owned()),
     }
 }
 

@@ -9,7 +9,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorate_engine::apply::Conditions;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::quorum::lineage::is_split;
 use quorate_engine::quorum::{
@@ -19,7 +18,6 @@ use quorate_engine::quorum::{
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, RequestFailure, Step};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::activity;
 use super::spec::data_dir;
@@ -52,7 +50,7 @@ const NOT_STARTED: &str = "the kubelet has not started etcd from the current man
 
 /// A condition to wait for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Condition {
+pub(crate) enum Condition {
     /// The cluster keeps quorum while the member restarts or after it leaves. Members that report
     /// another cluster ID, such as the one from before a restore, do not count.
     QuorumWithout { change: MemberChange, cluster: Option<ClusterId>, is_down: bool },
@@ -162,7 +160,7 @@ impl fmt::Display for Condition {
 
 impl Condition {
     fn step(&self, host: &Host, asks: Vec<Ask>, limit: Duration) -> Step {
-        let condition = json!(self);
+        let condition = self.clone().into();
         let what = self.to_string();
         Step::on(
             host,
@@ -177,7 +175,7 @@ pub fn set_timeouts<'s>(member: &Value, steps: impl IntoIterator<Item = &'s mut 
     for step in steps {
         let Op::Await { condition, limit, .. } = &mut step.op else { continue };
         // This wait only saves time, which a longer one would not.
-        if let Ok(Condition::PeerListens { .. }) = Condition::deserialize(&*condition) {
+        if let Ok(Condition::PeerListens { .. }) = Condition::try_from(&*condition) {
             continue;
         }
         *limit = timeout;
@@ -430,21 +428,6 @@ pub(super) fn until_accepted(host: &Host, member: &str, asks: Vec<Ask>) -> Step 
     Condition::Accepted { member: member.to_owned() }.step(host, asks, QUORUM_TIMEOUT)
 }
 
-/// Evaluates a wait that a member adds to the change of its input. Returns `None` for other steps.
-pub(super) fn accepted(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    match Condition::deserialize(condition) {
-        Ok(
-            Condition::Accepted { .. }
-            | Condition::Mounted { .. }
-            | Condition::QuorumWithout { .. }
-            | Condition::Replaced { .. }
-            | Condition::Healthy { .. },
-        ) => Some(awaited(step, replies)),
-        _ => None,
-    }
-}
-
 fn accepts_connections(member: &str, poll: &Poll<'_>) -> WaitStatus {
     // The step has queried the backup of a file that has none, so there is nothing to verify.
     if poll.lacks_file {
@@ -472,17 +455,9 @@ fn accepts_clients(member: &str, poll: &Poll<'_>) -> Result<(), RequestFailure> 
     Ok(())
 }
 
-/// Evaluates these waits outside a plan of objects.
-pub const CONDITIONS: Conditions = Conditions { status: awaited, activity: activity::of };
-
 /// Evaluates the condition of a wait step against the replies. The result is `Pending` if the
 /// condition may still come true, and `Failed` if waiting cannot help.
-pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
-    let condition = match Condition::deserialize(condition) {
-        Ok(condition) => condition,
-        Err(error) => return WaitStatus::Failed(format!("cannot parse the condition: {error}")),
-    };
+pub(crate) fn status(condition: Condition, step: &Step, replies: &[Reply]) -> WaitStatus {
     let poll = &Poll::of(step, replies);
     // The member's log, if the step has queried it, may say why a condition does not hold yet.
     let explained = |status| failure_log::explained(status, step, replies);
@@ -767,6 +742,10 @@ fn healthy<'p>(old: Option<&str>, poll: &'p Poll<'_>) -> Result<&'p Response, St
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+        crate::waits::status(&Value::NULL, step, replies)
+    }
 
     /// etcd reports itself healthy regardless of which data it started with.
     #[test]

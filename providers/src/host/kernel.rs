@@ -23,6 +23,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Op, Query, Reply, Step, WantContent};
+use serde::{Deserialize, Serialize};
 
 use super::facts::Facts;
 use super::files::{self, WantedFile, plan_files};
@@ -160,33 +161,34 @@ impl Resource for HostKernel {
         steps
     }
 
-    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if !steps::is_plain_wait(step) {
-            return WaitStatus::unevaluated();
-        }
-        let Ok(kernel) = Kernel::read(after) else { return WaitStatus::Met };
-        let now = kernel.live_settings(replies);
-        let is_other = |(name, value): &(&String, &String)| now.sysctls.get(*name) != Some(*value);
-        match kernel.sysctls.iter().find(is_other) {
-            Some((name, value)) => {
-                let found = now.sysctls.get(name).map_or("missing", String::as_str);
-                let why =
-                    format!("{name} is {found:.100} instead of {value}: the kernel rejected it");
-                WaitStatus::Pending(why)
-            }
-            None if now.swaps && !kernel.swap => WaitStatus::Pending("swap is still on".to_owned()),
-            None => WaitStatus::Met,
-        }
-    }
-
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
         let after = files::finish(after, replies);
-        match (Kernel::read(&after), steps::awaited(steps, replies)) {
+        match (Kernel::read(&after), steps::awaited(KernelHasSettings, steps, replies)) {
             (Ok(kernel), Some(last)) => {
                 attrs::with(&after, [Kernel::visible(Some(kernel.live_settings(last).modules))])
             }
             _ => after,
         }
+    }
+}
+
+/// The wait until the running kernel has the settings of its object.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct KernelHasSettings;
+
+/// Evaluates [`KernelHasSettings`].
+pub(crate) fn wait_status(after: &Value, replies: &[Reply]) -> WaitStatus {
+    let Ok(kernel) = Kernel::read(after) else { return WaitStatus::unevaluated() };
+    let now = kernel.live_settings(replies);
+    let is_other = |(name, value): &(&String, &String)| now.sysctls.get(*name) != Some(*value);
+    match kernel.sysctls.iter().find(is_other) {
+        Some((name, value)) => {
+            let found = now.sysctls.get(name).map_or("missing", String::as_str);
+            let why = format!("{name} is {found:.100} instead of {value}: the kernel rejected it");
+            WaitStatus::Pending(why)
+        }
+        None if now.swaps && !kernel.swap => WaitStatus::Pending("swap is still on".to_owned()),
+        None => WaitStatus::Met,
     }
 }
 
@@ -240,7 +242,8 @@ impl Kernel {
         }
         if !steps.is_empty() {
             let what = "the kernel settings are in effect";
-            steps.push(steps::wait(&self.host, what, self.asks(), Duration::from_secs(10)));
+            let limit = Duration::from_secs(10);
+            steps.push(steps::wait(&self.host, KernelHasSettings, what, self.asks(), limit));
         }
         steps
     }
@@ -349,7 +352,7 @@ mod tests {
             ]
         );
         let awaited =
-            |kernel: &[Reply]| resource.wait_status(&planned.after, &planned.steps[6], kernel);
+            |kernel: &[Reply]| crate::waits::status(&planned.after, &planned.steps[6], kernel);
         assert_eq!(awaited(&kernel(GOOD[0], GOOD[1], GOOD[2])), WaitStatus::Met);
         // Built-in modules are not listed.
         assert_eq!(awaited(&kernel("", GOOD[1], GOOD[2])), WaitStatus::Met);

@@ -5,6 +5,7 @@ pub mod directory;
 pub(crate) mod facts;
 pub mod file;
 pub mod files;
+pub mod incarnation;
 pub mod keep_existing;
 pub mod kernel;
 mod kubernetes_packages;

@@ -27,6 +27,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, NodeEffect, Op, Query, Reply, Step};
+use serde::{Deserialize, Serialize};
 
 use super::keep_existing::KeepExistingConfig;
 use super::{kubernetes_packages, node_programs, place, steps};
@@ -195,25 +196,27 @@ impl Resource for HostPackage {
         [lift, uninstall(&packages.host, packages.added.unwrap_or_default())].concat()
     }
 
-    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if !steps::is_plain_wait(step) {
-            return WaitStatus::unevaluated();
-        }
-        let Ok(packages) = Packages::read(after) else { return WaitStatus::Met };
-        let present = packages.found(replies);
-        match packages.names.iter().find(|name| !present.contains_key(*name)) {
-            Some(missing) => WaitStatus::Pending(format!("{missing} is not installed")),
-            None => WaitStatus::Met,
-        }
-    }
-
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
-        match (Packages::read(&after), steps::awaited(steps, replies)) {
+        match (Packages::read(&after), steps::awaited(PackagesInstalled, steps, replies)) {
             (Ok(packages), Some(last)) => {
                 attrs::with(&after, [Packages::installed(packages.found(last))])
             }
             _ => after,
         }
+    }
+}
+
+/// The wait until the host has the packages of its object.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct PackagesInstalled;
+
+/// Evaluates [`PackagesInstalled`].
+pub(crate) fn wait_status(after: &Value, replies: &[Reply]) -> WaitStatus {
+    let Ok(packages) = Packages::read(after) else { return WaitStatus::unevaluated() };
+    let present = packages.found(replies);
+    match packages.names.iter().find(|name| !present.contains_key(*name)) {
+        Some(missing) => WaitStatus::Pending(format!("{missing} is not installed")),
+        None => WaitStatus::Met,
     }
 }
 
@@ -297,7 +300,8 @@ impl Packages {
                 to: self.versions.get(name).map(release),
             });
         }
-        (install, steps::wait(&self.host, &what, self.asks(), Duration::from_secs(10)))
+        let limit = Duration::from_secs(10);
+        (install, steps::wait(&self.host, PackagesInstalled, &what, self.asks(), limit))
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
-use serde_json::Value as Json;
+use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, WaitCondition};
 
 /// Returns a query for a host.
 pub fn ask(host: &Host, query: Query) -> Ask {
@@ -35,12 +34,18 @@ pub fn run_as(host: &Host, user: &str, words: &[impl AsRef<str>], limit: Duratio
     run(host, &argv, limit)
 }
 
-/// Returns a step that polls `asks` until the resource type accepts the replies.
-pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> Step {
+/// Returns a step that polls `asks` until the replies meet the condition.
+pub(crate) fn wait(
+    host: &Host,
+    condition: impl Into<WaitCondition>,
+    what: &str,
+    asks: Vec<Ask>,
+    limit: Duration,
+) -> Step {
     Step::on(
         host,
         Op::Await {
-            condition: Json::Null,
+            condition: condition.into(),
             what: what.to_owned(),
             asks,
             progress: Vec::new(),
@@ -50,12 +55,14 @@ pub(crate) fn wait(host: &Host, what: &str, asks: Vec<Ask>, limit: Duration) -> 
     )
 }
 
-/// Returns true if a step is from [`wait`], so that only the type of its object can evaluate it.
-pub(crate) fn is_plain_wait(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition: Json::Null, .. })
-}
-
-/// Returns the final replies of the last step from [`wait`]. The waits of a turn may follow it.
-pub(crate) fn awaited<'r>(steps: &[Step], replies: &'r [Vec<Reply>]) -> Option<&'r [Reply]> {
-    replies.get(steps.iter().rposition(is_plain_wait)?).map(Vec::as_slice)
+/// Returns the final replies of the last wait for a condition. The waits of a turn may follow it.
+pub(crate) fn awaited<'r>(
+    wanted: impl Into<WaitCondition>,
+    steps: &[Step],
+    replies: &'r [Vec<Reply>],
+) -> Option<&'r [Reply]> {
+    let wanted: WaitCondition = wanted.into();
+    let is_wanted =
+        |step: &Step| matches!(&step.op, Op::Await { condition, .. } if *condition == wanted);
+    replies.get(steps.iter().rposition(is_wanted)?).map(Vec::as_slice)
 }

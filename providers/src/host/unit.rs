@@ -22,6 +22,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitReply, UnitVerb};
+use serde::{Deserialize, Serialize};
 
 use super::{files, place, steps};
 use crate::attrs::host::ManagedHost;
@@ -172,22 +173,24 @@ impl Resource for SystemdService {
         ];
         verbs.into_iter().flatten().map(|verb| unit(&known.host, &known.name, verb)).collect()
     }
+}
 
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if !steps::is_plain_wait(step) {
-            return WaitStatus::unevaluated();
+/// The condition of [`until_active`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct UnitActive;
+
+/// Evaluates [`UnitActive`].
+pub(crate) fn wait_status(replies: &[Reply]) -> WaitStatus {
+    match replies.first() {
+        Some(Reply::Unit(unit)) if unit.active == "active" => WaitStatus::Met,
+        Some(Reply::Unit(unit)) if unit.active == "failed" => {
+            WaitStatus::Failed("the unit failed; check `journalctl -u` on the host".to_owned())
         }
-        match replies.first() {
-            Some(Reply::Unit(unit)) if unit.active == "active" => WaitStatus::Met,
-            Some(Reply::Unit(unit)) if unit.active == "failed" => {
-                WaitStatus::Failed("the unit failed; check `journalctl -u` on the host".to_owned())
-            }
-            // After a line break, a host's words would look like Quorate's own.
-            Some(Reply::Unit(unit)) => {
-                WaitStatus::Pending(format!("the unit is {}", unit.active.escape_debug()))
-            }
-            _ => WaitStatus::Failed("there is no such unit".to_owned()),
+        // After a line break, a host's words would look like Quorate's own.
+        Some(Reply::Unit(unit)) => {
+            WaitStatus::Pending(format!("the unit is {}", unit.active.escape_debug()))
         }
+        _ => WaitStatus::Failed("there is no such unit".to_owned()),
     }
 }
 
@@ -258,9 +261,10 @@ impl Unit {
     }
 }
 
-/// Returns the wait that [`SystemdService`] evaluates.
+/// Waits until a unit is active.
 pub(super) fn until_active(host: &Host, name: &str) -> Step {
-    steps::wait(host, &format!("{name} is active"), vec![ask(host, name)], ACTIVE_WITHIN)
+    let what = format!("{name} is active");
+    steps::wait(host, UnitActive, &what, vec![ask(host, name)], ACTIVE_WITHIN)
 }
 
 pub(super) fn is_enabled(unit: &UnitReply) -> bool {

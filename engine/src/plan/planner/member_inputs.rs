@@ -11,10 +11,10 @@ use std::sync::Arc;
 use super::Planner;
 use crate::addr::InstanceAddr;
 use crate::plan::{Change, PlannedObject, ReplaceOrder};
-use crate::provider::{Planned, Resource, Seen, WaitStatus};
+use crate::provider::{Planned, Resource, Seen};
 use crate::quorum::{ClusterCondition, ObservedCluster, ObservedMember};
 use crate::value::Value;
-use crate::world::{Host, Op, Reply, Step};
+use crate::world::{Host, Op, Step};
 
 /// A cluster member that reads a file or package that another object changes.
 #[derive(Clone)]
@@ -48,11 +48,6 @@ impl Reader {
             planned = neighbor.protect(planned);
         }
         planned
-    }
-
-    /// Evaluates a wait that [`Reader::protect`] added. Returns `None` for other steps.
-    pub fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-        self.resource.membership()?.check_status(step, replies)
     }
 
     fn reads(&self, step: &Step) -> bool {

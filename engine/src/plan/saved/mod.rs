@@ -337,7 +337,7 @@ mod tests {
 
     use serde_json::json;
 
-    use crate::world::{Ask, Host, Op, Query};
+    use crate::world::{Ask, Host, Op, Query, WaitCondition};
 
     #[test]
     fn serialization_includes_requests_conditions_and_queries() {
@@ -348,7 +348,7 @@ mod tests {
             let query = Query::Http { url: url.to_owned() };
             let asks = vec![Ask { host: host.clone(), query }];
             Op::Await {
-                condition: json!(condition),
+                condition: WaitCondition(json!(condition)),
                 what: what(),
                 asks,
                 progress: Vec::new(),

@@ -13,12 +13,12 @@ use serde_json::Value as Json;
 
 use super::host_checks::StoredObjects;
 use super::scheduled_plan::Job;
-use super::{Planned, Rollback, SecretDigest, WaitStatus};
+use super::{Planned, Rollback, SecretDigest};
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::value::{Text, Value};
-use crate::world::{Host, Look, Reply, Step};
+use crate::world::{Host, Look, Step};
 
 pub use disruption::{ApiServerEffect, Disruption, Drain, MachineAction, NoDrain};
 
@@ -38,9 +38,6 @@ pub trait Machines: Send + Sync {
     /// Reads the machines again, and describes each failure that the `survey` does not have, such
     /// as `cp1 has become unreachable`.
     async fn failures_since(&self, look: &dyn Look, request: &Json, survey: &Json) -> Vec<String>;
-
-    /// Evaluates a wait that a [`Protection`] added. Returns `None` for other steps.
-    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus>;
 }
 
 /// A machine that is a Kubernetes worker, and neither a member nor a control plane node.

@@ -6,11 +6,10 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::ClusterObject;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
-    DestroyRequest, Membership, PlanRequest, Planned, Refusal, Remains, Resource, Seen, WaitStatus,
+    DestroyRequest, Membership, PlanRequest, Planned, Refusal, Remains, Resource, Seen,
 };
 use quorate_engine::quorum::{MemberKey, ObservedCluster, ObservedMember, ProbeResult};
 use quorate_engine::value::Value;
-use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Ask, Op, Query, Reply, Step};
 
 use super::import;
@@ -25,10 +24,9 @@ use crate::etcd::spec::data_dir::{self, Data};
 use crate::etcd::spec::member::{self, Inputs, Lifecycle};
 use crate::etcd::topology::former_member::FormerMember;
 use crate::etcd::topology::{exchange, expected, probe, routes};
-use crate::etcd::{activity, files_only, wait};
+use crate::etcd::{files_only, wait};
 use crate::host::files::{self, FILES};
 use crate::host::keep_existing::KeepExistingConfig;
-use crate::kubeadm::turn::restart;
 use crate::kubelet::failure_log;
 use crate::{attrs, import_id, lint};
 
@@ -296,19 +294,6 @@ impl<R: Runner> Resource for MemberType<R> {
         Some(self)
     }
 
-    fn activity(&self, replies: &[Reply]) -> Option<Activity> {
-        activity::of(replies)
-    }
-
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        let replies = data_mount::without_own_reply(step, replies);
-        // A conversion restarts an API server.
-        if restart::is_wait(step) {
-            return restart::awaited(step, replies);
-        }
-        wait::awaited(step, replies)
-    }
-
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
         files::finish(data_mount::finish(&after, steps, replies), replies)
     }
@@ -349,10 +334,6 @@ impl<R: Runner> Membership for MemberType<R> {
             Some(reader) => reader.protect(seen, cluster, in_flight, now, planned),
             None => planned,
         }
-    }
-
-    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-        wait::accepted(step, replies)
     }
 
     fn look_for_remains(&self, member: &ClusterObject) -> Vec<Query> {

@@ -17,14 +17,12 @@ use std::sync::LazyLock;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
-    WaitStatus,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Op, Query, Reply, Requirement, Step};
 
 use self::layout::{SERVICE, UNIT_PATH, path_of};
-use super::unit::{self, SystemdService};
-use super::{file, files, steps};
+use super::{file, files, steps, unit};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes, record};
 use crate::rules::no_path;
@@ -191,10 +189,6 @@ impl Resource for ContainerRuntime {
             }
         }
         Ok(Realized { after, steps })
-    }
-
-    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        SystemdService.wait_status(after, step, replies)
     }
 }
 

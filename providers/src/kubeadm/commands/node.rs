@@ -12,6 +12,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{
     Ask, Content, Expect, Host, NodeEffect, Op, Query, Reply, Step, UnitVerb,
 };
+use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::backup;
@@ -43,10 +44,15 @@ const LEFTOVER_CHECKS: [&str; 11] = [
 ];
 /// The command timeout. It covers image pulls and kubeadm's four-minute wait for a control plane.
 pub(crate) const LIMIT: Duration = Duration::from_secs(900);
-/// The condition of the wait for the end of a process.
-const EXITED: &str = "exited";
-/// The condition of the wait that fails on a host that has become a node.
-const STILL_EMPTY: &str = "still empty";
+
+/// The waits around the setup and the removal of a node.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum SetupWait {
+    /// A process has ended.
+    Exited,
+    /// The host has not become a node. If it has, the wait fails at once.
+    StillEmpty,
+}
 
 attributes! {
     /// How kubeadm runs on each node.
@@ -174,13 +180,13 @@ pub(crate) fn process_since(host: &Host, arguments: &[&str], file: Option<&str>)
     steps::ask(host, Query::Process { arguments, since: file.map(str::to_owned) })
 }
 
-fn wait(host: &Host, condition: &str, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
+fn wait(host: &Host, condition: SetupWait, what: String, asks: Vec<Ask>, limit: Duration) -> Step {
     let condition = condition.into();
     Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None })
 }
 
 fn wait_for_exit(host: &Host, arguments: &[&str], what: String, limit: Duration) -> Step {
-    wait(host, EXITED, what, vec![process(host, arguments)], limit)
+    wait(host, SetupWait::Exited, what, vec![process(host, arguments)], limit)
 }
 
 /// Returns the step that precedes `kubeadm VERB` and its files. The kubeadm process of an
@@ -198,7 +204,7 @@ pub(crate) fn gate(host: &Host, verb: &str, is_retry: bool) -> Step {
 fn still_empty(host: &Host) -> Step {
     let asks = [KUBELET_CONF, INIT_CONFIG].map(|path| files::ask_secret(host, path));
     let what = "kubeadm has not set up this host".to_owned();
-    wait(host, STILL_EMPTY, what, asks.into(), Duration::from_secs(30))
+    wait(host, SetupWait::StillEmpty, what, asks.into(), Duration::from_secs(30))
 }
 
 /// Removes a control plane, stopping its pods first.
@@ -232,18 +238,16 @@ pub(crate) fn runs(reply: &Reply) -> bool {
     matches!(reply, Reply::Processes(pids) if !pids.is_empty())
 }
 
-/// Evaluates a [`gate`], or a wait for a process to exit. Returns `None` for other steps.
-pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
+/// Evaluates a [`gate`], or a wait for a process to exit.
+pub(crate) fn status(wait: SetupWait, replies: &[Reply]) -> WaitStatus {
     let is_node = "it has become a Kubernetes node since the plan. Nothing was changed on it";
-    match (condition.as_str()?, replies) {
+    match (wait, replies) {
         // The host has a kubelet.conf, and no interrupted `kubeadm init`.
-        (STILL_EMPTY, [Reply::File(_), Reply::Absent]) => {
-            Some(WaitStatus::Failed(is_node.to_owned()))
+        (SetupWait::StillEmpty, [Reply::File(_), Reply::Absent]) => {
+            WaitStatus::Failed(is_node.to_owned())
         }
-        (STILL_EMPTY, _) => Some(WaitStatus::Met),
-        (EXITED, _) => Some(has_exited(replies)),
-        _ => None,
+        (SetupWait::StillEmpty, _) => WaitStatus::Met,
+        (SetupWait::Exited, _) => has_exited(replies),
     }
 }
 

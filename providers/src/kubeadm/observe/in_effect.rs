@@ -21,11 +21,13 @@ use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::commands::programs::{self, Programs};
 use crate::kubeadm::spec::paths::KUBELET_CONFIG;
 
-/// The condition of [`until_in_effect`].
-const CONDITION: &str = "in effect";
 /// A process that is being replaced has a grace period of 30 seconds.
 const LIMIT: Duration = Duration::from_secs(60);
 const KUBELET: &str = "kubelet";
+
+/// The condition of [`until_in_effect`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct InEffect;
 
 /// The programs to compare with their files.
 #[derive(Debug, Serialize, Deserialize)]
@@ -89,7 +91,7 @@ impl Expected {
     pub fn wait(self, host: &Host) -> Step {
         let what = format!("the files of {} are in effect", self.programs.describe());
         let asks = vec![request::ask(host, &self)];
-        let condition = CONDITION.into();
+        let condition = InEffect.into();
         Step::on(
             host,
             Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
@@ -150,16 +152,8 @@ pub fn until_in_effect(host: &Host, programs: Programs) -> Step {
     Expected { programs, kubelet_settings: Fields::new() }.wait(host)
 }
 
-/// Returns true for the step of [`until_in_effect`].
-pub(crate) fn is_wait(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if condition == CONDITION)
-}
-
-/// Evaluates [`until_in_effect`]. Returns `None` for any other step.
-pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    if !is_wait(step) {
-        return None;
-    }
+/// Evaluates [`until_in_effect`].
+pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
     let outdated = Outdated::all_in(replies.first()).into_iter().next();
-    Some(outdated.map_or(WaitStatus::Met, |outdated| WaitStatus::Pending(outdated.reason)))
+    outdated.map_or(WaitStatus::Met, |outdated| WaitStatus::Pending(outdated.reason))
 }

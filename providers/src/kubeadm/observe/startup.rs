@@ -30,8 +30,6 @@ use crate::kubeadm::spec::paths::{KUBELET, MANIFEST};
 
 /// The summary of the finding and of the refusals.
 pub const SUMMARY: &str = "Kubernetes component could not start again";
-/// The condition of the [`gate`].
-const CONDITION: &str = "could start again";
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What is about to stop on a node.
@@ -299,12 +297,16 @@ pub async fn check(
     Ok(UnstartableProgram::of(replies.first()).describe(host))
 }
 
+/// The condition of the [`gate`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CouldStartAgain;
+
 /// Returns the step that fails if a program that would stop could not start again. No rollback may
 /// cover it, because that would restart the program too.
 pub fn gate(host: &Host, stop: NodeStop) -> Step {
     let what = format!("{} could start again", stop.programs.describe());
     let asks = vec![stop.ask(host)];
-    let condition = CONDITION.into();
+    let condition = CouldStartAgain.into();
     Step::on(
         host,
         Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
@@ -314,17 +316,19 @@ pub fn gate(host: &Host, stop: NodeStop) -> Step {
 /// Returns the query of a [`gate`], or `None` for any other step.
 pub fn query_of_gate(step: &Step) -> Option<&Ask> {
     match &step.op {
-        Op::Await { condition, asks, .. } if condition == CONDITION => asks.first(),
+        Op::Await { condition, asks, .. } if CouldStartAgain::try_from(condition).is_ok() => {
+            asks.first()
+        }
         _ => None,
     }
 }
 
-/// Evaluates a [`gate`]. Returns `None` for any other step.
-pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let host = &query_of_gate(step)?.host;
+/// Evaluates a [`gate`].
+pub(crate) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Some(Ask { host, .. }) = query_of_gate(step) else { return WaitStatus::unevaluated() };
     let Some(error) = UnstartableProgram::of(replies.first()).describe(host) else {
-        return Some(WaitStatus::Met);
+        return WaitStatus::Met;
     };
     let failed = WaitStatus::Failed(format!("it was not stopped.\n{}", error.detail));
-    Some(WaitStatus::Advised(Box::new(failed), error.help.unwrap_or_default()))
+    WaitStatus::Advised(Box::new(failed), error.help.unwrap_or_default())
 }

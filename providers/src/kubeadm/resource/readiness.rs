@@ -12,7 +12,6 @@ use quorate_engine::provider::{Refusal, WaitStatus};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, WantContent};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::cluster::ControlPlaneAttrs;
 use crate::host::facts::Facts;
@@ -32,7 +31,7 @@ const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What the settings of a cluster require of a host that is to become its node.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct NewNode {
     /// False for a worker.
     pub is_control_plane: bool,
@@ -49,7 +48,7 @@ pub struct NewNode {
 }
 
 /// Who installs kubeadm, kubelet and kubectl.
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 enum BinarySource {
     /// The steps before the gate install this version.
     Quorate(String),
@@ -234,7 +233,7 @@ impl NewNode {
     /// Returns the step that fails unless `host` is ready.
     pub(crate) fn gate(&self, host: &Host) -> Step {
         let wait = Op::Await {
-            condition: json!(self),
+            condition: self.clone().into(),
             what: "the host is ready for kubeadm".to_owned(),
             asks: NodeFacts::queries().into_iter().map(|query| steps::ask(host, query)).collect(),
             progress: Vec::new(),
@@ -247,7 +246,7 @@ impl NewNode {
     /// Returns the node that a step is the gate of, if it is one.
     pub fn of_gate(step: &Step) -> Option<NewNode> {
         let Op::Await { condition, .. } = &step.op else { return None };
-        NewNode::deserialize(condition).ok()
+        NewNode::try_from(condition).ok()
     }
 
     /// Evaluates the gate.

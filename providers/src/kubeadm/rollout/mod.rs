@@ -13,7 +13,7 @@ mod preparation;
 mod removal;
 mod required_programs;
 mod secret_files;
-mod service;
+pub(crate) mod service;
 mod soak;
 pub mod survey;
 pub mod turns;
@@ -22,13 +22,12 @@ mod workers;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::plan::Job;
-use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
     MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges, Worker,
 };
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Host, Look, NodeEffect, Reply, Step};
+use quorate_engine::world::{Host, Look, NodeEffect, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -142,10 +141,6 @@ impl Machines for RollingMachines {
             }
         }
         failures
-    }
-
-    fn check_status(&self, step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-        service::status(step, replies).or_else(|| turns::status(step, replies))
     }
 }
 

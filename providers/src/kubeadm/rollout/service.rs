@@ -12,6 +12,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{
     Host, Op, Query, Reply, Requirement, StartRequirement, Step, UnitVerb,
 };
+use serde::{Deserialize, Serialize};
 
 use super::package::FollowingRestart;
 use super::turns::KubernetesRollout;
@@ -30,7 +31,6 @@ use crate::kubeadm::turn::guards::{Guards, NodeWork};
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::kubelet::dropin;
 
-const RUNTIME_SERVES: &str = "runtime serves";
 const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl<'a> RolloutPlanner<'a> {
@@ -314,6 +314,10 @@ fn discard_backups(host: &Host, paths: &BTreeSet<&str>) -> Vec<Step> {
     paths.iter().flat_map(|path| Backups::OF_SERVICES.discard(host, path)).collect()
 }
 
+/// The condition of [`until_runtime_serves`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RuntimeServes;
+
 /// containerd stays active if its CRI plugin rejects a setting, and the kubelet takes half a minute
 /// to notice. With another cgroup `driver` than the kubelet's, pods fail only minutes later.
 pub(super) fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step {
@@ -322,7 +326,7 @@ pub(super) fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step 
         .chain(driver.map(StartRequirement::RuntimeDriver));
     let ask = |requirement| steps::ask(host, Query::Unmet(Requirement::Start(requirement)));
     let wait = Op::Await {
-        condition: RUNTIME_SERVES.into(),
+        condition: RuntimeServes.into(),
         what: "the container runtime serves the kubelet".to_owned(),
         asks: requirements.map(ask).collect(),
         progress: Vec::new(),
@@ -332,11 +336,7 @@ pub(super) fn until_runtime_serves(host: &Host, driver: Option<String>) -> Step 
     Step::on(host, wait)
 }
 
-/// Evaluates [`until_runtime_serves`]. Returns `None` for other steps.
-pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    if condition != RUNTIME_SERVES {
-        return None;
-    }
-    Some(replies.iter().find_map(Reply::unmet_reason).map_or(WaitStatus::Met, WaitStatus::Failing))
+/// Evaluates [`until_runtime_serves`].
+pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
+    replies.iter().find_map(Reply::unmet_reason).map_or(WaitStatus::Met, WaitStatus::Failing)
 }

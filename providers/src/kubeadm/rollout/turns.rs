@@ -7,11 +7,10 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::machines::{
     ApiServerEffect, Disruption, Drain, MachineAction, NoDrain,
 };
-use quorate_engine::world::{Host, Reply, Step};
+use quorate_engine::world::{Host, Step};
 
 use super::survey::{ApiServerCondition, NodeSurvey, Nodes};
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
@@ -331,12 +330,4 @@ pub fn blocked_warning(disruption: &Disruption) -> Option<Diagnostic> {
         disruption.blockers().join("; ")
     );
     Some(Diagnostic::warning("Drain is blocked", detail).help(drain::BUDGET_HELP))
-}
-
-/// Evaluates a wait of a turn. Returns `None` for other steps.
-pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    if restart::is_wait(step) {
-        return Some(restart::awaited(step, replies));
-    }
-    drain::status(step, replies)
 }

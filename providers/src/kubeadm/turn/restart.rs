@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Look, NodeEffect, Op, Reply, Step, WorldError};
+use serde::{Deserialize, Serialize};
 
 use super::manifest_edit::ManifestEdit;
 use crate::host::files;
 use crate::kubeadm::api::client::{readiness, readiness_of};
 use crate::kubeadm::commands::node;
 use crate::kubeadm::commands::programs::Programs;
-use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::in_effect;
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::component::Component;
@@ -19,12 +19,17 @@ use crate::kubeadm::spec::paths::{API_SERVER, MANIFEST};
 
 /// The timeout of each wait. The old process alone has a grace period of 30 seconds.
 const LIMIT: Duration = Duration::from_secs(300);
-/// The condition of the wait before a restart.
-const ANOTHER_SERVES: &str = "another serves";
-/// The condition of the wait after a restart.
-const READY: &str = "ready";
-/// The condition of the wait for processes that are newer than their manifests.
-const REPLACED: &str = "components replaced";
+
+/// The waits around the restart of components.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum RestartWait {
+    /// The API server that is about to restart is not the only ready one.
+    AnotherServes,
+    /// The API server runs, and is ready.
+    Ready,
+    /// The processes are newer than their manifests.
+    Replaced,
+}
 
 /// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
 /// wait for the new process. `mark` must differ from that of the previous restart.
@@ -36,7 +41,8 @@ pub(crate) fn steps(host: &Host, nodes: &[&Host], servers: &str, mark: &str) -> 
     let mut steps = Vec::from_iter(until_another_is_ready(host, nodes));
     steps.push(startup::gate(host, NodeStop::of(Programs::of([Component::ApiServer]))));
     steps.push(edit.with_etcd_servers(servers.to_owned()).step(host));
-    steps.push(wait(host, READY, "the new API server is ready", vec![process, readiness(host)]));
+    let asks = vec![process, readiness(host)];
+    steps.push(wait(host, RestartWait::Ready, "the new API server is ready", asks));
     steps
 }
 
@@ -95,7 +101,7 @@ fn replace_processes(
         steps.push(edit.step(host));
         processes.push(node::process_since(host, &[component.name()], Some(&manifest)));
     }
-    steps.push(wait(host, REPLACED, "the components have new processes", processes));
+    steps.push(wait(host, RestartWait::Replaced, "the components have new processes", processes));
     steps
 }
 
@@ -124,7 +130,7 @@ pub fn until_another_is_ready(host: &Host, nodes: &[&Host]) -> Option<Step> {
 
 /// `asks` has the readiness of the API server on `host`, and then that of the others.
 fn until_spare_is_ready(host: &Host, asks: Vec<Ask>) -> Step {
-    wait(host, ANOTHER_SERVES, "another API server is ready", asks)
+    wait(host, RestartWait::AnotherServes, "another API server is ready", asks)
         .with_effect(NodeEffect::AwaitSpareApiServer)
 }
 
@@ -136,28 +142,16 @@ pub(crate) fn waits_for_another(step: &Step) -> bool {
 /// Waits until the API server on `host` is ready.
 pub fn until_ready(host: &Host) -> Step {
     let asks = vec![node::process(host, &[API_SERVER]), readiness(host)];
-    wait(host, READY, "the API server is ready", asks)
+    wait(host, RestartWait::Ready, "the API server is ready", asks)
 }
 
-fn wait(host: &Host, condition: &str, what: &str, asks: Vec<Ask>) -> Step {
+fn wait(host: &Host, condition: RestartWait, what: &str, asks: Vec<Ask>) -> Step {
     let condition = condition.into();
     let what = what.to_owned();
     Step::on(
         host,
         Op::Await { condition, what, asks, progress: Vec::new(), limit: LIMIT, retry: None },
     )
-}
-
-/// Returns true if a step is one of this module's waits, or a node's health gate.
-pub fn is_wait(step: &Step) -> bool {
-    if startup::query_of_gate(step).is_some() || in_effect::is_wait(step) {
-        return true;
-    }
-    let Op::Await { condition, .. } = &step.op else { return false };
-    condition == READY
-        || condition == REPLACED
-        || condition == ANOTHER_SERVES
-        || gate::is_gate(step)
 }
 
 fn serves(readiness: &Reply) -> bool {
@@ -169,21 +163,16 @@ pub(crate) fn is_ready(process: &Reply, readiness: &Reply) -> bool {
     node::runs(process) && serves(readiness)
 }
 
-/// Evaluates one of the waits in `steps`.
-pub fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
-    if let Some(status) = startup::status(step, replies).or(in_effect::status(step, replies)) {
-        return status;
-    }
-    if let Some(status) = gate::status(step, replies) {
-        return status;
-    }
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
-    match (condition.as_str(), replies) {
-        (Some(ANOTHER_SERVES), [restarting, others @ ..]) => may_restart(restarting, others),
-        (Some(REPLACED), _) if replies.iter().all(node::runs) => WaitStatus::Met,
-        (Some(REPLACED), _) => WaitStatus::Pending("the kubelet has not started all".to_owned()),
-        (Some(READY), _) => has_started(replies),
-        _ => WaitStatus::unevaluated(),
+/// Evaluates one of this module's waits.
+pub(crate) fn status(wait: RestartWait, replies: &[Reply]) -> WaitStatus {
+    match (wait, replies) {
+        (RestartWait::AnotherServes, [restarting, others @ ..]) => may_restart(restarting, others),
+        (RestartWait::AnotherServes, []) => WaitStatus::unevaluated(),
+        (RestartWait::Replaced, _) if replies.iter().all(node::runs) => WaitStatus::Met,
+        (RestartWait::Replaced, _) => {
+            WaitStatus::Pending("the kubelet has not started all".to_owned())
+        }
+        (RestartWait::Ready, _) => has_started(replies),
     }
 }
 
@@ -215,10 +204,15 @@ pub(crate) fn has_started(replies: &[Reply]) -> WaitStatus {
 
 #[cfg(test)]
 mod tests {
+    use quorate_engine::value::Value;
     use quorate_engine::world::Query;
 
     use super::*;
     use crate::testing::host;
+
+    fn awaited(step: &Step, replies: &[Reply]) -> WaitStatus {
+        crate::waits::status(&Value::NULL, step, replies)
+    }
 
     fn http(status: u16) -> Reply {
         Reply::Http { status, body: b"".as_slice().into() }

@@ -21,6 +21,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Query, Reply, Step, UnitVerb};
+use serde::{Deserialize, Serialize};
 
 use super::inputs::{self, Inputs, invalid_driver, version_mismatch};
 use super::{failure_log, readiness};
@@ -164,20 +165,22 @@ impl Resource for KubeletDropin {
     fn finish(&self, after: Value, _steps: &[Step], replies: &[Vec<Reply>]) -> Value {
         files::finish(after, replies)
     }
+}
 
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if !steps::is_plain_wait(step) {
-            return WaitStatus::unevaluated();
-        }
-        let awaited = match replies.first() {
-            Some(Reply::Http { status: 200, .. }) => WaitStatus::Met,
-            Some(Reply::Http { status, .. }) => WaitStatus::Pending(format!(
-                "the kubelet reports that it is unhealthy (status {status})"
-            )),
-            _ => WaitStatus::Pending("the kubelet is not responding yet".into()),
-        };
-        failure_log::explained(awaited, step, replies)
-    }
+/// The wait until a restarted kubelet reports that it is healthy.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct KubeletHealthy;
+
+/// Evaluates [`KubeletHealthy`].
+pub(crate) fn wait_status(step: &Step, replies: &[Reply]) -> WaitStatus {
+    let awaited = match replies.first() {
+        Some(Reply::Http { status: 200, .. }) => WaitStatus::Met,
+        Some(Reply::Http { status, .. }) => WaitStatus::Pending(format!(
+            "the kubelet reports that it is unhealthy (status {status})"
+        )),
+        _ => WaitStatus::Pending("the kubelet is not responding yet".into()),
+    };
+    failure_log::explained(awaited, step, replies)
 }
 
 /// Removes the files at the paths that the object no longer has.
@@ -317,7 +320,7 @@ fn restart(host: &Host) -> [Step; 4] {
         Step::on(host, Op::DaemonReload),
         unit::unit(host, UNIT, UnitVerb::Enable),
         unit::unit(host, UNIT, UnitVerb::Restart),
-        steps::wait(host, "kubelet is healthy", asks.into(), HEALTHY_WITHIN),
+        steps::wait(host, KubeletHealthy, "kubelet is healthy", asks.into(), HEALTHY_WITHIN),
     ]
 }
 

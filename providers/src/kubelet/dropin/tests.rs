@@ -180,10 +180,9 @@ fn removal_stops_kubelet_and_nothing_else() {
 
 #[test]
 fn waits_for_the_health_endpoint() {
-    let resource = KubeletDropin;
-    let step = steps::wait(&crate::testing::host("infra0"), "", Vec::new(), HEALTHY_WITHIN);
+    let [.., step] = restart(&crate::testing::host("infra0"));
     let http = |status| Reply::Http { status, body: b"ok".as_slice().into() };
-    let awaited = |reply| resource.wait_status(&Value::NULL, &step, &[reply]);
+    let awaited = |reply| crate::waits::status(&Value::NULL, &step, &[reply]);
     assert_eq!(awaited(http(200)), WaitStatus::Met);
     assert!(matches!(awaited(http(500)), WaitStatus::Pending(_)));
     assert!(matches!(awaited(Reply::Absent), WaitStatus::Pending(_)));

@@ -271,7 +271,7 @@ mod tests {
         let what = String::new();
         let limit = Duration::ZERO;
         let step = Step::local(Op::Await {
-            condition: serde_json::Value::Null,
+            condition: crate::kubelet::dropin::KubeletHealthy.into(),
             what,
             asks,
             progress: Vec::new(),

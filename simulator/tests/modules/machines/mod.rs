@@ -26,6 +26,7 @@ use quorate_engine::provider::machines::Disruption;
 use quorate_engine::scope::PlanOptions;
 use quorate_operations::rolling::{self, Plan, Reboot, Request};
 use quorate_providers::etcd::find_cluster;
+use quorate_providers::waits;
 use quorate_simulator::{RUNTIME_CONFIG, Simulation, fake_hosts};
 use quorate_transport::fake::{Fake, Fakes, World};
 use tokio::sync::{OnceCell, watch};
@@ -214,7 +215,7 @@ impl Cluster {
             state: &mut self.bench.lock(),
             now: self.bench.env.now,
             stop: watch::channel(Stop::Run).1,
-            conditions: rolling::WAITS,
+            conditions: waits::CONDITIONS,
         };
         match Box::pin(plan.run(runner, &registry_with_builtins(), |_| {})).await {
             Ok(()) => Ok(order),

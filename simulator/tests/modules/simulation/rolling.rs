@@ -6,6 +6,7 @@ use quorate_engine::apply::{Progress, StepRunner, Stop};
 use quorate_engine::diag::{Diagnostic, Diagnostics};
 use quorate_operations::rolling::{self, Plan, Reboot, Request};
 use quorate_providers::etcd::find_cluster;
+use quorate_providers::waits;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -132,7 +133,7 @@ impl Run {
             state,
             now,
             stop,
-            conditions: rolling::WAITS,
+            conditions: waits::CONDITIONS,
         };
         let mut approved: Vec<String> = (plan.test_pods.iter().cloned())
             .chain(plan.turns.iter().flat_map(rolling::RestartTurn::steps))

@@ -12,7 +12,7 @@ use quorate_engine::quorum::{
     ChangePhase, ChangeRef, Cluster, Member, MemberChange, MemberChangeKind, Rollout,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Content, Expect, Host, Op, Step, UnitVerb};
+use quorate_engine::world::{Content, Expect, Host, Op, Step, UnitVerb, WaitCondition};
 
 pub fn plan(objects: impl IntoIterator<Item = PlannedObject>) -> Plan {
     Plan { objects: objects.into_iter().collect(), ..Plan::default() }
@@ -177,7 +177,7 @@ pub fn wait(host: &str, what: &str) -> Step {
         host,
         Op::Await {
             progress: Vec::new(),
-            condition: serde_json::Value::Null,
+            condition: WaitCondition(serde_json::Value::Null),
             what: what.into(),
             asks: vec![],
             limit: Duration::from_secs(120),

@@ -23,9 +23,9 @@ use quorate_engine::provider::{
 use quorate_engine::quorum::lineage::{Standing, is_split};
 use quorate_engine::quorum::{ClusterId, ObservedCluster, majority};
 use quorate_engine::value::{Text, Type, Value};
-use quorate_engine::world::activity::Activity;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 use quorate_transport::connection::connection_type;
+use serde::{Deserialize, Serialize};
 
 use crate::attrs::typed::{Names, attributes, record};
 use crate::etcd::activity;
@@ -221,28 +221,6 @@ impl Resource for EtcdCluster {
         Some(self)
     }
 
-    fn activity(&self, replies: &[Reply]) -> Option<Activity> {
-        activity::of(replies)
-    }
-
-    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        let poll = Poll::of(step, replies);
-        let awaited = match agreement(&awaited_by(step, after), &poll) {
-            Ok(agreement) => match ClusterAttrs::of(after).cluster_id() {
-                Some(claimed) if claimed != agreement.cluster_id => WaitStatus::Failed(format!(
-                    "the members belong to cluster {}, not {claimed}",
-                    agreement.cluster_id
-                )),
-                _ => WaitStatus::Met,
-            },
-            Err(why) => match poll.peer_failures.first() {
-                Some(between) => WaitStatus::Failing(format!("{why}; {between}")),
-                None => WaitStatus::Pending(why),
-            },
-        };
-        failure_log::explained(awaited, step, replies)
-    }
-
     fn finish(&self, after: Value, steps: &[Step], replies: &[Vec<Reply>]) -> Value {
         let agreement = steps.iter().zip(replies).find_map(|(step, replies)| {
             agreement(&awaited_by(step, &after), &Poll::of(step, replies)).ok()
@@ -254,6 +232,29 @@ impl Resource for EtcdCluster {
         ];
         attrs::with(&after, known)
     }
+}
+
+/// The condition of [`wait`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct MembersAgree;
+
+/// Evaluates [`MembersAgree`] for the members of a planned cluster.
+pub(crate) fn wait_status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+    let poll = Poll::of(step, replies);
+    let awaited = match agreement(&awaited_by(step, after), &poll) {
+        Ok(agreement) => match ClusterAttrs::of(after).cluster_id() {
+            Some(claimed) if claimed != agreement.cluster_id => WaitStatus::Failed(format!(
+                "the members belong to cluster {}, not {claimed}",
+                agreement.cluster_id
+            )),
+            _ => WaitStatus::Met,
+        },
+        Err(why) => match poll.peer_failures.first() {
+            Some(between) => WaitStatus::Failing(format!("{why}; {between}")),
+            None => WaitStatus::Pending(why),
+        },
+    };
+    failure_log::explained(awaited, step, replies)
 }
 
 impl WholeCluster for EtcdCluster {
@@ -479,7 +480,7 @@ fn wait(
         count => format!("all {count} members respond and form one cluster"),
     };
     let asks: Vec<Ask> = asks.collect();
-    let condition = serde_json::Value::Null;
+    let condition = MembersAgree.into();
     let timeouts =
         members.iter().filter_map(|member| member::wait_timeout(configured(config, member)?));
     let limit = timeouts.max().unwrap_or(limit);

@@ -72,7 +72,7 @@ fn waits_for_same_cluster_id_and_member_list() {
     let awaited = |index: usize, reply: Reply| {
         let mut replies = agreeing_replies();
         replies[index] = reply;
-        match EtcdCluster::default().wait_status(&made, &steps[0], &replies) {
+        match crate::waits::status(&made, &steps[0], &replies) {
             WaitStatus::Pending(why) => why,
             other => format!("{other:?}"),
         }
@@ -92,7 +92,7 @@ fn firewall_between_members_is_reported() {
     let late = Reply::failed("no answer within 10 seconds");
     let absent = || Reply::Absent;
     let replies = [absent(), absent(), absent(), absent(), absent(), late];
-    let awaited = EtcdCluster::default().wait_status(&planned.after, &planned.steps[0], &replies);
+    let awaited = crate::waits::status(&planned.after, &planned.steps[0], &replies);
     let WaitStatus::Failing(why) = awaited else { panic!("{awaited:?}") };
     let expected = "infra1 cannot connect to https://10.0.0.6:2380: no answer within 10 seconds";
     assert!(why.ends_with(expected), "{why}");

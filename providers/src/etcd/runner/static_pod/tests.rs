@@ -476,7 +476,7 @@ fn restart_requires_quorum_among_remaining_members() {
     };
     let healthy_member = |name: &str| member(name, "infra1", "c", &all);
     let gate = |replies: [[Reply; 2]; 3]| {
-        EtcdStaticPod::default().wait_status(&created, &planned.steps[0], &replies.concat())
+        crate::waits::status(&created, &planned.steps[0], &replies.concat())
     };
     let silent = || [Reply::Absent, Reply::Absent];
     assert_eq!(
@@ -515,7 +515,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
     let gate = |replies: &[Reply]| {
         let is_back = |step: &&Step| step.op.to_string().contains("is healthy again");
         let back = planned.steps.iter().find(is_back).unwrap();
-        EtcdStaticPod::default().wait_status(&planned.after, back, replies)
+        crate::waits::status(&planned.after, back, replies)
     };
     let runs = || Reply::Processes(vec![42]);
     let status = |leader: &str, version: &str| status("infra0", leader, version, "c");
@@ -534,9 +534,7 @@ fn member_is_healthy_once_the_new_process_follows_a_leader() {
         assert!(matches!(gate(&replies), WaitStatus::Pending(_)), "{replies:?}");
     }
     let removed = EtcdStaticPod::default().destroy(&DestroyRequest::of(&created));
-    let gone = |pids| {
-        EtcdStaticPod::default().wait_status(&created, &removed[2], &[Reply::Processes(pids)])
-    };
+    let gone = |pids| crate::waits::status(&created, &removed[2], &[Reply::Processes(pids)]);
     assert_eq!(gone(vec![]), WaitStatus::Met);
     assert_ne!(gone(vec![7]), WaitStatus::Met);
 }

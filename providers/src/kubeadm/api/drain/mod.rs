@@ -12,6 +12,7 @@ use std::time::Duration;
 use quorate_engine::advice::help;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, NodeEffect, Op, Reply, Retry, Step};
+use serde::{Deserialize, Serialize};
 
 use super::request;
 
@@ -22,7 +23,10 @@ pub(crate) use self::pods::Pods;
 
 /// The deadline of a drain.
 const LIMIT: Duration = Duration::from_secs(300);
-const DRAINED: &str = "drained";
+
+/// The condition of [`step`].
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Drained;
 
 /// Returns the step that drains the node `name` through the API server on `via`.
 pub(crate) fn step(via: &Host, name: &str) -> Step {
@@ -32,7 +36,7 @@ pub(crate) fn step(via: &Host, name: &str) -> Step {
         undo: request::call(&NodeEdit::GiveUp(name.to_owned()), "uncordon it".into()),
     };
     let wait = Op::Await {
-        condition: DRAINED.into(),
+        condition: Drained.into(),
         what: "it is drained".to_owned(),
         asks: vec![request::ask(via, &NodeQuery::PodsOn(name.to_owned()))],
         progress: Vec::new(),
@@ -48,16 +52,12 @@ pub(crate) fn uncordon(via: &Host, name: &str) -> Step {
     Step::on(via, request::call(&NodeEdit::Uncordon(name.to_owned()), what))
 }
 
-/// Evaluates a drain. Returns `None` for other steps.
-pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    if condition != DRAINED {
-        return None;
-    }
-    Some(match decode(replies.first()) {
+/// Evaluates a drain.
+pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
+    match decode(replies.first()) {
         Ok(pods) => status_of(&pods),
         Err(why) => WaitStatus::Failing(format!("its pods cannot be listed: {why}")),
-    })
+    }
 }
 
 fn status_of(pods: &Pods) -> WaitStatus {

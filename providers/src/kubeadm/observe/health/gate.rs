@@ -13,7 +13,6 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::{NodeHealth, Parts, Purpose};
 use crate::kubeadm::api::request;
@@ -23,16 +22,17 @@ use crate::kubeadm::api::request;
 /// (kubernetes.io: "Pod Lifecycle", "Container restarts")
 const LIMIT: Duration = Duration::from_secs(420);
 
+/// The condition of [`until_works`].
 #[derive(Serialize, Deserialize)]
-enum GateWait {
-    KubernetesWorks { excused: Parts },
+pub(crate) struct KubernetesWorks {
+    excused: Parts,
 }
 
 /// Waits until all parts of a node work, except the `excused` ones. A host that is not a node has
 /// no parts.
 pub fn until_works(host: &Host, excused: &Parts) -> Step {
     let wait = Op::Await {
-        condition: json!(GateWait::KubernetesWorks { excused: excused.clone() }),
+        condition: KubernetesWorks { excused: excused.clone() }.into(),
         what: "Kubernetes works on the node".to_owned(),
         asks: vec![request::ask(host, &Purpose::Gate)],
         progress: Vec::new(),
@@ -42,24 +42,12 @@ pub fn until_works(host: &Host, excused: &Parts) -> Step {
     Step::on(host, wait)
 }
 
-/// Returns true if a step is from [`until_works`].
-pub fn is_gate(step: &Step) -> bool {
-    excused_by(step).is_some()
-}
-
-fn excused_by(step: &Step) -> Option<Parts> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    let GateWait::KubernetesWorks { excused } = GateWait::deserialize(condition).ok()?;
-    Some(excused)
-}
-
-/// Evaluates a step from [`until_works`]. Returns `None` for any other step.
-pub fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let excused = excused_by(step)?;
-    Some(match replies.first().and_then(NodeHealth::of) {
-        Some(health) => judge(&health, &excused),
+/// Evaluates a step from [`until_works`].
+pub(crate) fn status(wait: &KubernetesWorks, replies: &[Reply]) -> WaitStatus {
+    match replies.first().and_then(NodeHealth::of) {
+        Some(health) => judge(&health, &wait.excused),
         None => WaitStatus::Pending("the host's reply is incomplete".to_owned()),
-    })
+    }
 }
 
 fn judge(health: &NodeHealth, excused: &Parts) -> WaitStatus {

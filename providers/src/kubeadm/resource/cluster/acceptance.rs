@@ -7,14 +7,13 @@ use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 
+use super::ClusterWait;
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::drift::why_not_generated;
 use crate::kubeadm::observe::effect::SettingsEffect;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::Declared;
 
-/// The condition of the [`gate`].
-pub(crate) const CONDITION: &str = "settings accepted";
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Returns the step that fails unless the node `name` could run with the `declared` settings.
@@ -22,7 +21,7 @@ pub(crate) fn gate(host: &Host, name: &str, declared: &Declared) -> Step {
     let settings = Some(Versions { recorded: declared.clone(), wanted: declared.clone() });
     let request = ReadingRequest { name: name.to_owned(), address: None, settings };
     let wait = Op::Await {
-        condition: CONDITION.into(),
+        condition: ClusterWait::SettingsAccepted.into(),
         what: "kubeadm accepts the settings".to_owned(),
         asks: vec![request::ask(host, &request)],
         progress: Vec::new(),

@@ -12,7 +12,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Op, Reply, Step};
 use zeroize::Zeroizing;
 
-use super::{Captured, ControlPlaneAttrs, SCHEMA, real_nodes};
+use super::{Captured, ClusterWait, ControlPlaneAttrs, SCHEMA, real_nodes};
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
 use crate::kubeadm::api::request;
@@ -28,8 +28,6 @@ use crate::kubeadm::spec::encryption_config::layout::{EncryptionKey, KeyLayout};
 use crate::kubeadm::spec::encryption_config::source::KeySource;
 use crate::kubeadm::spec::paths;
 
-/// The condition of the step of [`read_unsealed_keys`].
-pub(super) const KEYS_ARE_READ: &str = "keys are read";
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 const ALL_MUST_RESPOND: &str = "No encryption key starts to encrypt or is removed until all \
                                 control plane nodes respond.";
@@ -258,7 +256,7 @@ fn read_unsealed_keys(
     }
     let host = asks.first()?.host.clone();
     let wait = Op::Await {
-        condition: KEYS_ARE_READ.into(),
+        condition: ClusterWait::KeysAreRead.into(),
         what: "the nodes return their encryption keys".to_owned(),
         asks,
         progress: Vec::new(),

@@ -10,10 +10,9 @@ use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
-use serde::{Deserialize, Serialize};
-use serde_json::json;
 use zeroize::Zeroizing;
 
+use super::ClusterWait;
 use crate::host::steps;
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::commands::node::{self, Options};
@@ -47,12 +46,6 @@ const ENDPOINT_LIMIT: Duration = Duration::from_secs(20);
 /// skipped, because it also lets the kubelets renew their certificates. With a fixed ID, Quorate
 /// deletes that token and no other, also when it resumes.
 const TOKEN_ID: &str = "quorat";
-
-#[derive(Serialize, Deserialize)]
-enum InitWait {
-    FirstApiServer,
-    Endpoint(String),
-}
 
 /// A run of `kubeadm init`.
 pub(super) struct KubeadmInit<'a> {
@@ -95,7 +88,7 @@ impl KubeadmInit<'_> {
         let host = self.host;
         let pod = format!("{API_SERVER}-{}", self.node_name);
         let wait = Op::Await {
-            condition: json!(InitWait::FirstApiServer),
+            condition: ClusterWait::FirstApiServer.into(),
             what: "the API server is ready".to_owned(),
             asks: vec![
                 node::process(host, &[API_SERVER]),
@@ -112,7 +105,7 @@ impl KubeadmInit<'_> {
     fn until_endpoint_answers(&self) -> Step {
         let route = ApiRoute::Kubeconfig(ADMIN_CONF.to_owned());
         let wait = Op::Await {
-            condition: json!(InitWait::Endpoint(self.endpoint.to_owned())),
+            condition: ClusterWait::Endpoint(self.endpoint.to_owned()).into(),
             what: format!("{} reaches the API server", self.endpoint),
             asks: vec![client::get(self.host, route, "/readyz")],
             progress: Vec::new(),
@@ -130,16 +123,8 @@ pub(super) fn token() -> Result<Zeroizing<String>, Diagnostic> {
     Ok(format!("{TOKEN_ID}.{}", *secret).into())
 }
 
-/// Evaluates a wait of [`KubeadmInit::steps`]. Returns `None` for other steps.
-pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    Some(match InitWait::deserialize(condition).ok()? {
-        InitWait::FirstApiServer => api_server_status(step, replies),
-        InitWait::Endpoint(endpoint) => endpoint_status(&endpoint, replies),
-    })
-}
-
-fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
+/// Evaluates [`ClusterWait::FirstApiServer`].
+pub(super) fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let [process, _, log @ ..] = replies else {
         return WaitStatus::Pending("the host's reply is incomplete".to_owned());
     };
@@ -152,7 +137,8 @@ fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
     }
 }
 
-fn endpoint_status(endpoint: &str, replies: &[Reply]) -> WaitStatus {
+/// Evaluates [`ClusterWait::Endpoint`].
+pub(super) fn endpoint_status(endpoint: &str, replies: &[Reply]) -> WaitStatus {
     let cause = match replies {
         // The server has a certificate of this cluster's CA.
         [Reply::Http { .. }] => return WaitStatus::Met,

@@ -30,14 +30,12 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Op, Reply, Step};
+use serde::{Deserialize, Serialize};
 
 use self::encryption::EncryptionAttrs;
 use super::external_etcd::ControlPlane;
-use super::node_config::versions;
-use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
-use crate::host::steps;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node::{self, Options};
@@ -51,7 +49,6 @@ use crate::kubeadm::spec::keys::{CA, Capture, ControlPlaneKeys, encryption_desti
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths;
 use crate::kubeadm::spec::registration::Registration;
-use crate::kubeadm::turn::restart;
 use crate::{attrs, import_id};
 
 pub(crate) use self::plan::blocked;
@@ -275,52 +272,6 @@ impl Resource for KubeadmCluster {
         Ok(Realized { after, steps })
     }
 
-    fn wait_status(&self, after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if let Some(status) = versions::wait_status(step, replies) {
-            return status;
-        }
-        let Op::Await { asks, condition, .. } = &step.op else { return WaitStatus::unevaluated() };
-        if condition == unused_etcd::CONDITION {
-            return unused_etcd::status(replies);
-        }
-        if condition == acceptance::CONDITION {
-            return match Declared::of(after) {
-                Ok(declared) => acceptance::status(&declared, replies),
-                Err(refusal) => WaitStatus::Failed(refusal.diagnostic.detail.clone()),
-            };
-        }
-        if let Some(new_node) = NewNode::of_gate(step) {
-            return new_node.status(replies);
-        }
-        if restart::is_wait(step) {
-            return restart::awaited(step, replies);
-        }
-        if let Some(status) = init::status(step, replies).or_else(|| node::status(step, replies)) {
-            return status;
-        }
-        if condition == encryption::KEYS_ARE_READ {
-            return encryption::reading_status(replies);
-        }
-        // The only other wait is the capture.
-        if !steps::is_plain_wait(step) {
-            return WaitStatus::unevaluated();
-        }
-        let Some(mut nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
-            return WaitStatus::Pending("a host's reply is incomplete".to_owned());
-        };
-        if declared_version(after).is_some() {
-            capture::level_versions(&mut nodes);
-        }
-        omit_declared_keys(after, &mut nodes, &mut None);
-        // The nodes must agree before their replies are sealed. Compared with no earlier capture,
-        // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
-        match CaptureVerdict::of(&nodes, None) {
-            CaptureVerdict::Pending(..) => WaitStatus::Met,
-            CaptureVerdict::Blocked(why) => WaitStatus::Pending(why),
-            CaptureVerdict::Captured => WaitStatus::Failed("no node has an API server".to_owned()),
-        }
-    }
-
     /// Seals the keys and settings that the capture's wait has read, along with the earlier keys,
     /// which older snapshots may need. Without such replies, the object stays as it is.
     fn seal_results(
@@ -359,6 +310,61 @@ impl Resource for KubeadmCluster {
             Captured::summary(summary),
         ];
         Ok(attrs::with(&after, captured))
+    }
+}
+
+/// The waits that create and capture a control plane.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum ClusterWait {
+    /// etcd has no data of a Kubernetes cluster.
+    UnusedEtcd,
+    /// The first node's kubeadm accepts the declared settings.
+    SettingsAccepted,
+    /// The API server of the first node is ready.
+    FirstApiServer,
+    /// This endpoint reaches the API server.
+    Endpoint(String),
+    /// The nodes have returned their encryption keys.
+    KeysAreRead,
+    /// The nodes have returned their keys and settings, and agree on them.
+    Capture,
+}
+
+/// Evaluates a wait of the planned control plane `after`.
+pub(crate) fn wait_status(
+    wait: ClusterWait,
+    after: &Value,
+    step: &Step,
+    replies: &[Reply],
+) -> WaitStatus {
+    match wait {
+        ClusterWait::UnusedEtcd => unused_etcd::status(replies),
+        ClusterWait::SettingsAccepted => match Declared::of(after) {
+            Ok(declared) => acceptance::status(&declared, replies),
+            Err(refusal) => WaitStatus::Failed(refusal.diagnostic.detail.clone()),
+        },
+        ClusterWait::FirstApiServer => init::api_server_status(step, replies),
+        ClusterWait::Endpoint(endpoint) => init::endpoint_status(&endpoint, replies),
+        ClusterWait::KeysAreRead => encryption::reading_status(replies),
+        ClusterWait::Capture => capture_status(after, step, replies),
+    }
+}
+
+fn capture_status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
+    let Op::Await { asks, .. } = &step.op else { return WaitStatus::unevaluated() };
+    let Some(mut nodes) = observe(asks.iter().map(|ask| ask.host.to_string()), replies) else {
+        return WaitStatus::Pending("a host's reply is incomplete".to_owned());
+    };
+    if declared_version(after).is_some() {
+        capture::level_versions(&mut nodes);
+    }
+    omit_declared_keys(after, &mut nodes, &mut None);
+    // The nodes must agree before their replies are sealed. Compared with no earlier capture,
+    // nodes that agree are `Pending`, and `Captured` means that there is nothing to capture.
+    match CaptureVerdict::of(&nodes, None) {
+        CaptureVerdict::Pending(..) => WaitStatus::Met,
+        CaptureVerdict::Blocked(why) => WaitStatus::Pending(why),
+        CaptureVerdict::Captured => WaitStatus::Failed("no node has an API server".to_owned()),
     }
 }
 

@@ -12,8 +12,8 @@ use quorate_engine::world::{Content, Host};
 use super::encryption::{self, EncryptionAttrs};
 use super::init::KubeadmInit;
 use super::{
-    Captured, ControlPlaneAttrs, Joining, SCHEMA, SECOND_NODE, acceptance, declared_version,
-    fixed_settings, is_managed, missing_nodes, unused_etcd,
+    Captured, ClusterWait, ControlPlaneAttrs, Joining, SCHEMA, SECOND_NODE, acceptance,
+    declared_version, fixed_settings, is_managed, missing_nodes, unused_etcd,
 };
 use crate::attrs;
 use crate::attrs::host::ManagedHost;
@@ -477,7 +477,8 @@ impl ClusterCase<'_> {
                 .map(|host| request::ask(host, &CaptureRequest(files.to_vec())))
                 .collect();
             let what = "the nodes return the same keys and settings";
-            planned.steps.push(steps::wait(first, what, asks, CAPTURE_TIMEOUT));
+            let wait = steps::wait(first, ClusterWait::Capture, what, asks, CAPTURE_TIMEOUT);
+            planned.steps.push(wait);
         }
         // The new capture includes the earlier keys, so the apply must be able to decrypt them.
         planned.unseals = Captured::of(self.prior).sealed_keys().map(Value::from);

@@ -5,11 +5,10 @@ use std::time::Duration;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step};
 
+use super::ClusterWait;
 use crate::etcd_api::{self, Call, Credentials};
 use crate::kube_formats::kubeadm_config::ExternalEtcd;
 
-/// The condition of the [`gate`].
-pub(super) const CONDITION: &str = "unused etcd";
 const IN_USE: &str = "etcd has the data of a Kubernetes cluster whose keys are not in the state. Copy a \
     backup of them to /etc/kubernetes/pki on this node. If they are lost, run `kubeadm init phase \
     certs ca` there: no existing node, kubeconfig or token will work";
@@ -19,7 +18,7 @@ pub(super) fn gate(host: &Host, endpoints: &[String]) -> Step {
     let ExternalEtcd { ca_file, cert_file, key_file, .. } = ExternalEtcd::new(Vec::new());
     let client = Credentials { ca_file, cert_file, key_file, has_untrusted_ca: false };
     let asks = endpoints.iter().map(|url| client.ask(host, Call::KubeadmConfig, url)).collect();
-    let condition = CONDITION.into();
+    let condition = ClusterWait::UnusedEtcd.into();
     let what = "etcd reports no Kubernetes cluster".to_owned();
     let limit = Duration::from_secs(60);
     Step::on(host, Op::Await { condition, what, asks, progress: Vec::new(), limit, retry: None })

@@ -26,7 +26,6 @@ use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
-    WaitStatus,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Query, Reply, Step, WantContent};
@@ -311,10 +310,6 @@ impl Resource for KubeadmExternalEtcd {
 
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
-    }
-
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        restart::awaited(step, replies)
     }
 }
 

@@ -22,6 +22,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
+use serde::{Deserialize, Serialize};
 
 use self::discovery::DiscoveryFile;
 use self::registered::Registered;
@@ -230,20 +231,6 @@ impl Resource for KubeadmJoin {
         steps
     }
 
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        if let Some(new_node) = NewNode::of_gate(step) {
-            new_node.status(replies)
-        } else if restart::is_wait(step) {
-            restart::awaited(step, replies)
-        } else {
-            registered::status(step, replies)
-                .or_else(|| reregistration::status(step, replies))
-                .or_else(|| rejoin::status(step, replies))
-                .or_else(|| node::status(step, replies))
-                .unwrap_or_else(WaitStatus::unevaluated)
-        }
-    }
-
     fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
         let Some(pem) = JoinAttrs::of(object).join_certificate_pem() else { return Vec::new() };
         let info = Certificate::from_pem(&pem).and_then(|certificate| certificate.info());
@@ -302,6 +289,26 @@ impl Resource for KubeadmJoin {
         let after =
             attrs::with(&after, [JoinAttrs::join_certificate_pem(discovery.certificate_pem + &ca)]);
         Ok(Realized { after, steps })
+    }
+}
+
+/// The waits for the registration of a node.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum JoinWait {
+    /// The kubelet has started after its flags were written. If not, the wait fails at once.
+    HasFlags,
+    /// The node has no Node object that is ready.
+    NotReady,
+    /// The kubelet has created its Node object.
+    Registered,
+}
+
+/// Evaluates a [`JoinWait`].
+pub(crate) fn wait_status(wait: JoinWait, replies: &[Reply]) -> WaitStatus {
+    match wait {
+        JoinWait::HasFlags => registered::status(replies),
+        JoinWait::NotReady => rejoin::status(replies),
+        JoinWait::Registered => reregistration::status(replies),
     }
 }
 

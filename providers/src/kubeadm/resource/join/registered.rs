@@ -17,6 +17,7 @@ use quorate_engine::world::{
     Ask, EffectRequirement, Host, Op, Query, Reply, Requirement, Step, WantContent,
 };
 
+use super::JoinWait;
 use crate::attrs::typed::Names;
 use crate::host::steps;
 use crate::kube_formats::fields;
@@ -28,7 +29,6 @@ use crate::kubeadm::spec::registration::{KubeletFlags, Registration, Registratio
 
 /// Where kubeadm writes the kubelet's flags.
 const FLAGS_FILE: &str = "/var/lib/kubelet/kubeadm-flags.env";
-const HAS_FLAGS: &str = "the kubelet has its flags";
 
 /// A node that has joined.
 pub(crate) struct Registered<'a> {
@@ -161,8 +161,8 @@ pub(crate) fn flags_in(reply: &Reply) -> Option<KubeletFlags> {
 fn until_kubelet_has_flags(host: &Host) -> Step {
     let loaded = EffectRequirement::Loaded { program: "kubelet".into(), path: FLAGS_FILE.into() };
     let wait = Op::Await {
-        condition: HAS_FLAGS.into(),
-        what: HAS_FLAGS.to_owned(),
+        condition: JoinWait::HasFlags.into(),
+        what: "the kubelet has its flags".to_owned(),
         asks: vec![steps::ask(host, Query::Unmet(Requirement::InEffect(loaded)))],
         progress: Vec::new(),
         limit: Duration::from_secs(30),
@@ -171,12 +171,9 @@ fn until_kubelet_has_flags(host: &Host) -> Step {
     Step::on(host, wait)
 }
 
-/// Evaluates the wait of [`Registered::converge`]. Returns `None` for other steps.
-pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    if !matches!(&step.op, Op::Await { condition, .. } if condition == HAS_FLAGS) {
-        return None;
-    }
-    let [Reply::Value(_)] = replies else { return Some(WaitStatus::Met) };
+/// Evaluates the wait of [`Registered::converge`].
+pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
+    let [Reply::Value(_)] = replies else { return WaitStatus::Met };
     let why = format!("it started before {FLAGS_FILE} changed. Run `systemctl restart kubelet`");
-    Some(WaitStatus::Failed(why))
+    WaitStatus::Failed(why)
 }

@@ -10,6 +10,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step, UnitVerb};
 
+use super::JoinWait;
 use crate::host::unit;
 use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, ApiRoute};
@@ -20,7 +21,6 @@ use crate::kubeadm::api::response::{object_in, why_unusable};
 use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubeadm::spec::registration::Registration;
 
-const NOT_READY: &str = "the Node object is not ready";
 /// The controller manager marks a silent node after 50 seconds, and later if it has just restarted.
 const LIMIT: Duration = Duration::from_secs(300);
 
@@ -40,7 +40,7 @@ impl Rejoin<'_> {
     pub fn before(&self) -> [Step; 2] {
         let path = format!("/api/v1/nodes/{}", self.name);
         let wait = Op::Await {
-            condition: NOT_READY.into(),
+            condition: JoinWait::NotReady.into(),
             what: format!("Kubernetes has noticed that {} is not ready", self.name),
             asks: vec![client::get(self.via, ApiRoute::Own, &path)],
             progress: Vec::new(),
@@ -88,23 +88,20 @@ impl Rejoin<'_> {
     }
 }
 
-/// Evaluates the wait of [`Rejoin::before`]. Returns `None` for other steps.
-pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    if !matches!(&step.op, Op::Await { condition, .. } if condition == NOT_READY) {
-        return None;
-    }
+/// Evaluates the wait of [`Rejoin::before`].
+pub(super) fn status(replies: &[Reply]) -> WaitStatus {
     let reply = replies.first().unwrap_or(&Reply::Absent);
     if let Reply::Http { status: 404, .. } = reply {
-        return Some(WaitStatus::Met);
+        return WaitStatus::Met;
     }
     let Some(node) = object_in(reply) else {
-        return Some(WaitStatus::Pending(why_unusable(reply)));
+        return WaitStatus::Pending(why_unusable(reply));
     };
     if Scheduling::of(&node).ready != Ready::True {
-        return Some(WaitStatus::Met);
+        return WaitStatus::Met;
     }
     let pending = WaitStatus::Pending("it still counts as ready".to_owned());
     let advice = "The kubelet on this host has stopped, so something else reports under its name. \
                   See docs/compromised-worker.md.";
-    Some(WaitStatus::Advised(Box::new(pending), advice.into()))
+    WaitStatus::Advised(Box::new(pending), advice.into())
 }

@@ -10,6 +10,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{Planned, WaitStatus};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
 
+use super::JoinWait;
 use super::registered::Registered;
 use crate::host::{steps, unit};
 use crate::kube_formats::node_marks::{self, NodeMarks};
@@ -24,7 +25,6 @@ use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
 use crate::kubeadm::turn::restart;
 
-const REGISTERED: &str = "the kubelet has registered its node";
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Returns the queries for [`is_needed`].
@@ -58,8 +58,8 @@ impl Registered<'_> {
     pub fn repair(&self, via: &Host, planned: &mut Planned) {
         let NodeHost { name, host, .. } = &self.node;
         let wait = Op::Await {
-            condition: REGISTERED.into(),
-            what: REGISTERED.to_owned(),
+            condition: JoinWait::Registered.into(),
+            what: "the kubelet has registered its node".to_owned(),
             asks: vec![ask_object(&self.node)],
             progress: Vec::new(),
             limit: LIMIT,
@@ -96,13 +96,10 @@ fn is_new_object(name: &str) -> Diagnostic {
     Diagnostic::warning("Node gets a new Node object", detail).help(help)
 }
 
-/// Evaluates the wait for the Node object. Returns `None` for other steps.
-pub(crate) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    if !matches!(&step.op, Op::Await { condition, .. } if condition == REGISTERED) {
-        return None;
-    }
-    Some(match replies.first().unwrap_or(&Reply::Absent) {
+/// Evaluates the wait for the Node object.
+pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
+    match replies.first().unwrap_or(&Reply::Absent) {
         Reply::Http { status: 200, .. } => WaitStatus::Met,
         reply => WaitStatus::Pending(why_unusable(reply)),
-    })
+    }
 }

@@ -4,16 +4,14 @@
 //! exception is the first apply of the manifest [`CNI`], which ends with `pod_network.rs`.
 //! `rollout/manifests.rs` puts the changes last in a plan, so that a failure holds up nothing else.
 
-mod pod_network;
+pub(crate) mod pod_network;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
-use quorate_engine::provider::{
-    DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen, WaitStatus,
-};
+use quorate_engine::provider::{DestroyRequest, PlanRequest, Planned, Refusal, Resource, Seen};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
@@ -143,10 +141,6 @@ impl Resource for KubernetesManifest {
 
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
-    }
-
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        pod_network::status(step, replies).unwrap_or_else(|| restart::awaited(step, replies))
     }
 }
 

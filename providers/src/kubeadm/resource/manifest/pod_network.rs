@@ -11,7 +11,6 @@ use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use crate::kube_formats::manifest::Object;
 use crate::kubeadm::api::drain::decode;
@@ -22,8 +21,9 @@ use crate::kubeadm::api::request;
 const START_LIMIT: Duration = Duration::from_secs(300);
 const TRAFFIC_LIMIT: Duration = Duration::from_secs(60);
 
+/// The condition of a wait of [`steps`].
 #[derive(Serialize, Deserialize)]
-struct NetworkWait {
+pub(crate) struct NetworkWait {
     stage: Stage,
     /// The names of the declared nodes whose hosts respond. Any other node may be off.
     nodes: Vec<String>,
@@ -43,7 +43,7 @@ enum Stage {
 pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Object]) -> Vec<Step> {
     let wait = |stage, what: &str, more: Vec<Ask>, limit| {
         let wait = Op::Await {
-            condition: json!(NetworkWait { stage, nodes: nodes.keys().cloned().collect() }),
+            condition: NetworkWait { stage, nodes: nodes.keys().cloned().collect() }.into(),
             what: what.to_owned(),
             asks: [vec![request::ask(via, &NetworkQuery::State)], more].concat(),
             progress: Vec::new(),
@@ -69,13 +69,11 @@ pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Objec
     ]
 }
 
-/// Evaluates a wait of [`steps`]. Returns `None` for other steps.
-pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    let Op::Await { condition, .. } = &step.op else { return None };
-    let wait = NetworkWait::deserialize(condition).ok()?;
+/// Evaluates a wait of [`steps`].
+pub(crate) fn status(wait: &NetworkWait, replies: &[Reply]) -> WaitStatus {
     let network: Network = match decode(replies.first()) {
         Ok(network) => network,
-        Err(why) => return Some(WaitStatus::Pending(format!("the API does not answer: {why}"))),
+        Err(why) => return WaitStatus::Pending(format!("the API does not answer: {why}")),
     };
     let status = match wait.stage {
         Stage::NodesAreReady => wait.of_nodes(&network),
@@ -85,10 +83,10 @@ pub(super) fn status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
         }
     };
     if status == WaitStatus::Met {
-        return Some(status);
+        return status;
     }
     // A pod that cannot start explains all the rest.
-    Some(wait.of_failing_pod(&network).unwrap_or(status))
+    wait.of_failing_pod(&network).unwrap_or(status)
 }
 
 impl NetworkWait {

@@ -26,7 +26,6 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
-    WaitStatus,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
@@ -228,10 +227,6 @@ impl Resource for KubeadmNode {
     ) -> Result<Option<Value>, Diagnostic> {
         let is_control_plane = NodeAttrs::of(object).address().is_some();
         Ok(is_control_plane.then(|| attrs::with(object, [(RENEW_ONLY, true.into())])))
-    }
-
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        waits::status(step, replies)
     }
 
     /// The last step of every change reads the node again.

@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::plan::ScheduledObject;
-use quorate_engine::provider::WaitStatus;
 use quorate_engine::value::Value;
-use quorate_engine::world::{NodeEffect, Reply, Step};
+use quorate_engine::world::{NodeEffect, Step};
 
+use super::NodeAttrs;
 use super::soak::starts_emulation;
-use super::{NodeAttrs, waits};
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::observe::condition::NodeCondition;
 use crate::kubeadm::spec::emulation::Emulation;
@@ -123,11 +122,6 @@ pub(crate) fn starts_upgrade(module: &[&ScheduledObject<'_>]) -> bool {
     };
     let mut nodes = module.iter().filter(|object| object.kind() == "kubeadm_node");
     !nodes.any(|node| has_begun(node) == Some(true))
-}
-
-/// Evaluates a wait of an upgrade that is not one of every turn. Returns `None` for other steps.
-pub(crate) fn wait_status(step: &Step, replies: &[Reply]) -> Option<WaitStatus> {
-    waits::is_wait(step).then(|| waits::status(step, replies))
 }
 
 /// Returns true if a step has kubeadm upgrade the control plane components on its host.

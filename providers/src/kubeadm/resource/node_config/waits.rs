@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step};
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 use super::NodeAttrs;
 use crate::host::{files, steps};
@@ -26,8 +25,9 @@ const SHORT_LIMIT: Duration = Duration::from_secs(60);
 /// The length at which a log line is shortened.
 const MAX_MESSAGE_LEN: usize = 300;
 
+/// The waits of a node's change.
 #[derive(Serialize, Deserialize)]
-enum NodeWait {
+pub(crate) enum NodeWait {
     /// The host has the kubelet's kubeconfig. If not, the wait fails at once.
     SetUp,
     /// An API server that is newer than its manifest runs, and `/readyz` returns 200.
@@ -58,7 +58,7 @@ fn wait(host: &Host, awaited: NodeWait, what: String, asks: Vec<Ask>, limit: Dur
     Step::on(
         host,
         Op::Await {
-            condition: json!(awaited),
+            condition: awaited.into(),
             what,
             asks,
             progress: Vec::new(),
@@ -133,18 +133,8 @@ pub(crate) fn until_addons_have(host: &Host, ask: Ask, version: &str) -> Step {
     wait(host, NodeWait::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
 }
 
-/// Returns true if a step is one of this module's waits.
-pub(crate) fn is_wait(step: &Step) -> bool {
-    matches!(&step.op, Op::Await { condition, .. } if NodeWait::deserialize(condition).is_ok())
-}
-
 /// Evaluates a wait of a node's change.
-pub(crate) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
-    let Op::Await { condition, .. } = &step.op else { return WaitStatus::unevaluated() };
-    // A change also has the waits of the `restart` module, whose conditions are not `Awaited`.
-    let Ok(awaited) = NodeWait::deserialize(condition) else {
-        return restart::awaited(step, replies);
-    };
+pub(crate) fn status(awaited: NodeWait, step: &Step, replies: &[Reply]) -> WaitStatus {
     let pending = |why: &str| WaitStatus::Pending(why.to_owned());
     match (awaited, replies) {
         (NodeWait::SetUp, [Reply::File(_)]) => WaitStatus::Met,
@@ -167,7 +157,13 @@ pub(crate) fn status(step: &Step, replies: &[Reply]) -> WaitStatus {
             };
             unless_crashing(status, process, log)
         }
-        _ => pending("the host's reply is incomplete"),
+        (
+            NodeWait::Read
+            | NodeWait::AddonsHave(_)
+            | NodeWait::ApiServerReady
+            | NodeWait::Listening,
+            _,
+        ) => pending("the host's reply is incomplete"),
     }
 }
 
