@@ -1,10 +1,14 @@
 //! Tests that no plan stops a member that could not start again, and that a change of the kubelet
 //! which restarts the members is a rollout.
 
+use std::time::Duration;
+
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Op, Requirement, StartRequirement};
+use quorate_simulator::Transfer;
 use quorate_transport::fake::Fake;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixture::Fixture;
 use crate::members::{ALL, NAMES, assert_converges, hcl, running, running_services, with_systemd};
@@ -161,6 +165,29 @@ async fn new_cgroup_driver_is_a_rolling_restart() {
 
     // The members depend on all kubelets, so their own restarts come afterward.
     assert_converges(&bench, &simulation, &hcl(&ALL[..3], FLAG), &NAMES[..3]).await;
+}
+
+/// The wait for the member is a step of the kubelet's job.
+#[tokio::test(start_paused = true)]
+async fn member_that_its_kubelet_restarts_may_finish_a_long_transfer() {
+    let (mut bench, hosts, simulation) = running(3).await;
+    bench.latency.pause = Duration::from_millis(500);
+    use_cgroupfs(&hosts[1]);
+    hosts[1].world().done.clear();
+    simulation.send_snapshot("infra1", Transfer::Takes(400), true);
+    // The simulated kubelet keeps its pods, so end the process at the last step before the waits.
+    let replace_pod = async {
+        while !hosts[1].world().done.iter().any(|op| matches!(op, Op::StopOrphan { .. })) {
+            sleep(Duration::from_millis(50)).await;
+        }
+        simulation.set_crashing("infra1", true);
+        simulation.set_crashing("infra1", false);
+    };
+    let (unchanged, begun) = (hcl(&ALL[..3], ""), Instant::now());
+    let apply = assert_converges(&bench, &simulation, &unchanged, &NAMES[..3]);
+    let ((), replaced) = tokio::join!(apply, timeout(Duration::from_secs(120), replace_pod));
+    replaced.unwrap();
+    assert!(begun.elapsed().as_secs() >= 400, "{:?}", begun.elapsed());
 }
 
 #[tokio::test(start_paused = true)]
