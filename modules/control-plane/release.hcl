@@ -30,6 +30,9 @@ locals {
     "host_file.api_proxy_reload" = {}
     "host_file.api_proxy_unit"   = {}
     "host_file.staged"           = { source = coalesce(var.kubernetes_mirror, "https://dl.k8s.io/release") }
+
+    "host_file.vxlan_firewall"      = {}
+    "host_file.vxlan_firewall_unit" = {}
   }
 }
 

@@ -24,6 +24,8 @@ pub enum BuiltinBlock {
     FirewallUnit,
     /// The running unit, whose removal unloads the rules.
     Firewall,
+    /// The nftables rules for `vxlan_firewall`.
+    VxlanRules,
     /// The systemd slice that gives a member its weights.
     Slice,
     /// The packages that upload snapshots to S3.
@@ -41,7 +43,7 @@ pub enum BuiltinBlock {
 /// A block, and the module, resource type and name that declare it.
 type Declaration = (BuiltinBlock, &'static str, &'static str, &'static str);
 
-const DECLARATIONS: [Declaration; 20] = [
+const DECLARATIONS: [Declaration; 21] = [
     (BuiltinBlock::Release, "etcd-systemd", "host_directory", "release"),
     (BuiltinBlock::Release, "etcd-systemd", "host_file", "release"),
     (BuiltinBlock::KubernetesRelease, "control-plane", "host_directory", "staged"),
@@ -50,6 +52,7 @@ const DECLARATIONS: [Declaration; 20] = [
     (BuiltinBlock::FirewallRules, "etcd-systemd", "host_file", "firewall"),
     (BuiltinBlock::FirewallUnit, "etcd-systemd", "host_file", "firewall_service"),
     (BuiltinBlock::Firewall, "etcd-systemd", "systemd_service", "firewall"),
+    (BuiltinBlock::VxlanRules, "control-plane", "host_file", "vxlan_firewall"),
     (BuiltinBlock::Slice, "etcd-systemd", "host_file", "slice"),
     (BuiltinBlock::S3Packages, "etcd-snapshots", "host_package", "s3"),
     (BuiltinBlock::S3Configuration, "etcd-snapshots", "host_file", "rclone"),

@@ -44,7 +44,8 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "manifests.hcl",
             "outputs.hcl",
             "release.hcl",
-            "variables.hcl"
+            "variables.hcl",
+            "vxlan_firewall.hcl"
         ),
         module!("etcd-snapshots", "main.hcl", "s3.hcl", "state_copies.hcl", "variables.hcl"),
         etcd_module!("etcd-static-pod", "main.hcl", "outputs.hcl", "variables.hcl"),

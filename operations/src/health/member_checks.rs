@@ -12,6 +12,7 @@ use quorate_engine::quorum::lineage::Standing;
 use quorate_engine::world::{EndedRun, Ending, Firewall, OpenFiles, Query, Stall};
 use quorate_providers::advice::{Advice, REPAIR_GUIDE, rebuild_command};
 use quorate_providers::etcd::spec::flags::host_of;
+use quorate_providers::kubeadm::spec::pod_network::FIREWALL_TABLE;
 use quorate_providers::kubelet::failure_log::quotes::{self, SIGKILL};
 use quorate_transport::sh;
 
@@ -217,7 +218,7 @@ fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Problem {
     for end in ends.chain([member]) {
         let found = view.firewalls.iter().filter(|found| found.host == end.host);
         for firewall in found.flat_map(|found| &found.firewalls) {
-            if !is_clients_firewall(end, firewall) {
+            if !is_own_firewall(end, firewall) {
                 let hosts = commands.entry(command_to_open(firewall, port)).or_default();
                 hosts.insert(end.host.to_string());
             }
@@ -244,10 +245,11 @@ fn peer_unreachable(view: &View<'_>, evidence: &Evidence<'_>) -> Problem {
     Problem::new("Member cannot reach its peers", headline, help)
 }
 
-/// Returns true for the table of the input `clients`, which admits all members.
-fn is_clients_firewall(member: &MemberHost, firewall: &Firewall) -> bool {
+/// Returns true for Quorate's own tables, which block no member: that of the input `clients` admits
+/// all members, and that of `vxlan_firewall` filters only UDP.
+fn is_own_firewall(member: &MemberHost, firewall: &Firewall) -> bool {
     let Firewall::Nftables { table, .. } = firewall else { return false };
-    member.firewall_unit.is_some() && table.starts_with("etcd")
+    table == FIREWALL_TABLE || (member.firewall_unit.is_some() && table.starts_with("etcd"))
 }
 
 fn peer_handshake(evidence: &Evidence<'_>) -> Problem {

@@ -19,9 +19,11 @@ use quorate_providers::kubeadm::checks::connections::{self, Peer};
 use quorate_providers::kubeadm::checks::machine::{self, DEFAULT_MODULES, Expectations, Machine};
 use quorate_providers::kubeadm::checks::registries::{self, Puller, RuntimeProxy};
 use quorate_providers::kubeadm::checks::resolver::{self, ResolverUse};
+use quorate_providers::kubeadm::checks::vxlan_firewall;
 use quorate_providers::kubeadm::resource::join::is_worker;
 use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::resource::readiness::{NewNode, Provided};
+use quorate_providers::kubeadm::spec::pod_network::{self, FIREWALL_MODULES};
 use quorate_providers::{attrs, kubeadm};
 
 const COMPACTION: &str = "auto-compaction-retention";
@@ -34,15 +36,24 @@ pub struct FirstNodes {
     pub problems: Vec<Diagnostic>,
 }
 
+/// What the pod network, and any other manifest, needs of every node.
+#[derive(Default)]
+pub struct NetworkNeeds {
+    /// The registries of the images.
+    pub registries: BTreeSet<String>,
+    /// The kernel modules that must be loadable.
+    pub kernel_modules: Vec<&'static str>,
+}
+
 /// Checks nodes with the inputs that `quorate init` writes. The first one creates the cluster.
-/// `other_registries` has those of the pod network.
 pub async fn of_defaults(
     look: &dyn Look,
     nodes: &[(Host, NewNode)],
-    other_registries: &BTreeSet<String>,
+    network: &NetworkNeeds,
 ) -> FirstNodes {
     let readings = nodes.iter().map(async |(host, node)| {
-        Some((Machine::read(look, host, DEFAULT_MODULES.map(str::to_owned).into()).await?, node))
+        let modules = DEFAULT_MODULES.map(str::to_owned).into();
+        Some((Machine::read(look, host, modules, &network.kernel_modules).await?, node))
     });
     let read: Vec<(Machine, &NewNode)> = join_all(readings).await.into_iter().flatten().collect();
     let kubelet_driver = machine::driver_of_new_cluster(read.first().map(|(first, _)| first));
@@ -65,7 +76,7 @@ pub async fn of_defaults(
         pullers.push(Puller {
             machine,
             repository: &node.image_repository,
-            other_registries,
+            other_registries: &network.registries,
             proxy,
         });
     }
@@ -100,9 +111,13 @@ pub(super) async fn of_plan(look: &dyn Look, objects: &[Proposed<'_>]) -> Vec<Di
         }
     }
     for cluster in ClusterNodes::all_in(objects) {
-        let (of_new, of_running) =
-            tokio::join!(cluster.check_new(look), cluster.check_running(look));
+        let (of_new, of_running, of_firewall) = tokio::join!(
+            cluster.check_new(look),
+            cluster.check_running(look),
+            vxlan_firewall::check(look, cluster.cluster, objects)
+        );
         found.extend(of_new.into_iter().chain(of_running));
+        found.extend(of_firewall.map(|problem| problem.about(cluster.cluster.addr.to_string())));
     }
     found
 }
@@ -172,10 +187,12 @@ impl<'p> ClusterNodes<'p> {
         &self,
         look: &dyn Look,
         nodes: Vec<&'n PlannedNode<'p>>,
+        network: &NetworkNeeds,
     ) -> Vec<(Machine, &'n PlannedNode<'p>)> {
         let readings = nodes.into_iter().map(|planned| async move {
             let modules = machine::modules_to_load(self.objects, &planned.host);
-            Some((Machine::read(look, &planned.host, modules).await?, planned))
+            let machine = Machine::read(look, &planned.host, modules, &network.kernel_modules);
+            Some((machine.await?, planned))
         });
         join_all(readings).await.into_iter().flatten().collect()
     }
@@ -185,11 +202,12 @@ impl<'p> ClusterNodes<'p> {
             return Vec::new();
         }
         let ClusterNodes { objects, cluster, .. } = *self;
-        let read = self.read(look, self.new.iter().collect()).await;
+        let network = self.network_needs();
+        let read = self.read(look, self.new.iter().collect(), &network).await;
         let first = read.first().filter(|_| cluster.steps.iter().any(kubeadm::sets_up_node));
         let kubelet_driver = &machine::kubelet_driver(cluster, objects, first.map(|(it, _)| it));
         let ca = machine::captured_ca(cluster);
-        let other_registries = &self.registries_of_manifests();
+        let other_registries = &network.registries;
         let declares_cni = self.declares_cni();
         let is_rebuild = first.is_some() && ca.is_some();
         let with_other_resolver = self.hosts_with_other_resolver();
@@ -261,14 +279,19 @@ impl<'p> ClusterNodes<'p> {
             .any(|it| it.after.attr("name").and_then(|name| name.as_str()) == Some(manifest::CNI))
     }
 
-    fn registries_of_manifests(&self) -> BTreeSet<String> {
+    fn network_needs(&self) -> NetworkNeeds {
         let manifests = self.objects.iter().filter(|object| {
             object.addr.module == self.cluster.addr.module
                 && &*object.addr.block.kind == manifest::KIND
         });
         let objects: Vec<_> = manifests.flat_map(|it| manifest::objects_of(it.after)).collect();
         let images = objects.iter().flat_map(|object| object.images());
-        images.map(|image| registry_of(image).to_owned()).collect()
+        let registries = images.map(|image| registry_of(image).to_owned()).collect();
+        let mut kernel_modules = pod_network::kernel_modules(&objects);
+        if vxlan_firewall::is_declared(self.cluster, self.objects) {
+            kernel_modules.extend(FIREWALL_MODULES);
+        }
+        NetworkNeeds { registries, kernel_modules }
     }
 
     /// Looks only at the machines that the plan changes, so that an empty plan stays fast.
@@ -281,8 +304,11 @@ impl<'p> ClusterNodes<'p> {
         let kubelet_driver = &machine::kubelet_driver(cluster, objects, None);
         let has_new_etcd = self.has_new_etcd();
         let mut found = Vec::new();
-        let changed = self.running.iter().filter(is_changed).collect();
-        for (machine, running) in self.read(look, changed).await {
+        let changed: Vec<_> = self.running.iter().filter(is_changed).collect();
+        if changed.is_empty() {
+            return found;
+        }
+        for (machine, running) in self.read(look, changed, &self.network_needs()).await {
             let PlannedNode { host, node, subject } = running;
             let problem = if has_new_etcd {
                 machine.leftovers(None)

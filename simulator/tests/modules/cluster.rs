@@ -57,6 +57,7 @@ pub(crate) fn healthy_host(fakes: &Fakes, name: &str) -> Arc<Fake> {
         "containerd.service",
         "quorate-api-proxy.service",
         "quorate-api-proxy-reload.service",
+        "quorate-vxlan.service",
     ];
     world.units.extend(absent.map(|name| (name.to_owned(), None)));
     let http = |status, body: &str| Reply::Http { status, body: body.as_bytes().into() };

@@ -1,5 +1,7 @@
 //! What shows whether the pod network of a new cluster works: its nodes, and the pods of CoreDNS.
 
+use std::net::IpAddr;
+
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::world::{Connection, Query, Reply, WorldError};
 use quorate_transport::error;
@@ -29,6 +31,8 @@ const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 pub struct NetworkNode {
     /// Its name.
     pub name: String,
+    /// The address that its pods see as `status.hostIP`.
+    pub address: Option<IpAddr>,
     /// Why it is not ready, unless it is.
     pub why_not_ready: Option<String>,
     /// True if CoreDNS could be scheduled on it.
@@ -49,8 +53,17 @@ impl NetworkNode {
         let is_tolerated = |key: &String| key == CONTROL_PLANE_TAINT || key == "CriticalAddonsOnly";
         let takes_dns =
             why_not_ready.is_none() && cordon.is_none() && taints.iter().all(is_tolerated);
-        NetworkNode { name: text(&node["metadata"]["name"]), why_not_ready, takes_dns }
+        let name = text(&node["metadata"]["name"]);
+        NetworkNode { name, address: host_ip(node), why_not_ready, takes_dns }
     }
+}
+
+/// (Kubernetes, `GetNodeHostIPs` in pkg/util/node)
+fn host_ip(node: &Json) -> Option<IpAddr> {
+    ["InternalIP", "ExternalIP"].into_iter().find_map(|kind| {
+        let entry = elements(&node["status"]["addresses"]).find(|entry| entry["type"] == kind)?;
+        entry["address"].as_str()?.parse().ok()
+    })
 }
 
 /// A pod of CoreDNS, or of a DaemonSet on the hosts' network, as those of a CNI and kube-proxy are.
@@ -66,6 +79,8 @@ pub struct NetworkPod {
     pub node: Option<String>,
     /// True for CoreDNS.
     pub is_dns: bool,
+    /// True for kube-router.
+    pub enforces_policies: bool,
     /// True if it passes its readiness probes.
     pub is_ready: bool,
     /// Why it cannot start, if the API says so.
@@ -89,6 +104,7 @@ impl NetworkPod {
             uid: text(&metadata["uid"]),
             node: pod["spec"]["nodeName"].as_str().map(plain),
             is_dns,
+            enforces_policies: metadata["labels"]["k8s-app"] == "kube-router",
             is_ready: condition(pod, "Ready")["status"] == "True",
             failure: failure_of(pod),
         })

@@ -58,6 +58,8 @@ pub struct Machine {
     /// The Kubernetes CA that it has, as PEM.
     ca: Option<String>,
     has_ca_key: bool,
+    /// The kernel modules of the pod network that it lacks. The inventory has only the others.
+    missing_network_modules: Vec<String>,
 }
 
 /// What the cluster and the plan mean for a machine.
@@ -77,10 +79,20 @@ pub struct Expectations<'a> {
 }
 
 impl Machine {
-    /// Reads a host that is to load these kernel `modules`. Returns `None` if it does not respond.
-    pub async fn read(look: &dyn Look, host: &Host, modules: Vec<String>) -> Option<Machine> {
+    /// Reads a host that is to load these kernel `modules`. Its kernel loads the `network_modules`
+    /// when they are first used. Returns `None` if it does not respond.
+    pub async fn read(
+        look: &dyn Look,
+        host: &Host,
+        mut modules: Vec<String>,
+        network_modules: &[&str],
+    ) -> Option<Machine> {
         let mut tools = Vec::from(KERNEL_TOOLS.map(|(tool, ..)| tool.to_owned()));
         tools.retain(|tool| tool != "modprobe" || !modules.is_empty());
+        let mut only_of_network: Vec<String> =
+            network_modules.iter().map(ToString::to_string).collect();
+        only_of_network.retain(|name| !modules.contains(name));
+        modules.extend(only_of_network.iter().cloned());
         let mut queries = vec![
             Query::Inventory { tools, modules },
             Query::Certificates { path: CA.to_owned() },
@@ -89,14 +101,20 @@ impl Machine {
         queries.extend(NodeFacts::queries());
         let replies = look.ask(host, queries).await.ok()?;
         let [inventory, ca, ca_key, of_gate @ ..] = &replies[..] else { return None };
+        let mut inventory = match inventory {
+            Reply::Inventory(inventory) => Inventory::clone(inventory),
+            _ => Inventory::default(),
+        };
+        let missing_network_modules = inventory
+            .missing_modules
+            .extract_if(.., |name| only_of_network.contains(name))
+            .collect();
         Some(Machine {
             host: host.clone(),
             facts: NodeFacts::of(of_gate)?,
             has_ca_key: !matches!(ca_key, Reply::Absent),
-            inventory: match inventory {
-                Reply::Inventory(inventory) => Inventory::clone(inventory),
-                _ => Inventory::default(),
-            },
+            inventory,
+            missing_network_modules,
             ca: match ca {
                 Reply::Value(pem) => pem.as_str().filter(|pem| !pem.is_empty()).map(str::to_owned),
                 _ => None,
@@ -224,6 +242,7 @@ impl Machine {
             problems.extend(self.missing_tools());
             problems.extend(self.missing_modules());
         }
+        problems.extend(self.missing_modules_of_network(expected.node));
         if self.has_users_runtime(expected) {
             problems.extend(self.other_cgroup_driver(expected));
         }
@@ -317,13 +336,41 @@ impl Machine {
         if self.facts.facts.has_package_of_extra_modules() {
             return None;
         }
+        let missing = self.inventory.missing_modules.join(" and ");
+        Some(format!(
+            "its running kernel lacks the module {missing}: {}",
+            self.how_to_get_modules()
+        ))
+    }
+
+    /// Without those of kube-router, its pod is ready, and no network policy is enforced.
+    fn missing_modules_of_network(&self, node: &NewNode) -> Option<String> {
+        if self.missing_network_modules.is_empty() {
+            return None;
+        }
+        // That is kubeadm's check of the kernel. In a container, modprobe finds no module at all.
+        if !node.needs(WaivableCheck::CgroupsOfKubeadm) {
+            return None;
+        }
+        // `host_kernel` installs that package if one of its own modules is missing.
+        if !self.inventory.missing_modules.is_empty()
+            && self.facts.facts.has_package_of_extra_modules()
+        {
+            return None;
+        }
+        Some(format!(
+            "its running kernel lacks modules that the pod network needs ({}): {}. If the kernel \
+             has them although modprobe finds none, add \"SystemVerification\" to \
+             `ignore_preflight_errors`",
+            self.missing_network_modules.join(", "),
+            self.how_to_get_modules()
+        ))
+    }
+
+    fn how_to_get_modules(&self) -> String {
         let advice =
             self.install("linux-modules-extra-$(uname -r)", "kernel-modules-extra-$(uname -r)");
-        Some(format!(
-            "its running kernel lacks the module {}: {advice}, or reboot if the kernel has been \
-             upgraded since the last boot",
-            self.inventory.missing_modules.join(" and ")
-        ))
+        format!("{advice}, or reboot if the kernel has been upgraded since the last boot")
     }
 
     /// With two drivers, pods start and are then killed again and again.

@@ -7,3 +7,4 @@ pub mod registries;
 pub mod resolver;
 pub mod subnets;
 pub mod upgrade;
+pub mod vxlan_firewall;

@@ -11,6 +11,7 @@ pub(crate) mod keys;
 pub(crate) mod local_etcd;
 pub mod node_host;
 pub(crate) mod paths;
+pub mod pod_network;
 pub mod pod_ranges;
 pub(crate) mod registration;
 pub(crate) mod version;

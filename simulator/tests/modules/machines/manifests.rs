@@ -1,7 +1,7 @@
 //! The manifests of the README's cluster, and the checks that end its first apply.
 
 use quorate_engine::scope::PlanOptions;
-use quorate_engine::world::{Connection, Reply};
+use quorate_engine::world::{Connection, Inventory, Reply};
 use serde_json::json;
 
 use super::shared::config;
@@ -19,6 +19,10 @@ fn with_object(names: &[&str], kind: &str) -> String {
         .replace("cni = local.flannel", &format!("cni = local.flannel, more = {manifest:?}"))
 }
 
+fn with_wireguard(hcl: &str) -> String {
+    hcl.replace(r#""Type": "vxlan""#, r#""Type": "wireguard""#)
+}
+
 impl Cluster {
     async fn applied_objects(&self, hcl: &str) -> Vec<String> {
         let mut steps = self.bench.plan(hcl).await.steps;
@@ -26,7 +30,7 @@ impl Cluster {
         steps
     }
 
-    async fn warnings(&self, hcl: &str) -> Result<String, String> {
+    pub(super) async fn warnings(&self, hcl: &str) -> Result<String, String> {
         let (planned, _) = self.bench.attempt(hcl, PlanOptions::default(), false).await?;
         Ok(text(&planned.diagnostics))
     }
@@ -61,6 +65,65 @@ async fn first_apply_spreads_dns_and_names_what_keeps_the_network_from_working()
     cluster.apply(&hcl).await.unwrap();
     assert_eq!(cluster.simulation.objects(|objects| objects.dns_nodes.clone()), ["cp0", "cp1"]);
     assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_apply_waits_for_kube_router_and_names_the_port_of_wireguard() {
+    let cluster = Cluster::empty();
+    let hcl = with_wireguard(&config(&THREE));
+    let registry = "registry-1.docker.io";
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.unreachable_registries = vec![registry]);
+    assert!(cluster.warnings(&hcl).await.unwrap().contains(&format!("connect to {registry}")));
+    cluster.simulation.objects(|objects| {
+        objects.dns_nodes = vec!["cp0".to_owned(), "cp1".to_owned()];
+        objects.is_overlay_blocked = true;
+        objects.system_pods.push(json!({
+            "metadata": {
+                "namespace": "kube-system", "name": "x", "labels": { "k8s-app": "kube-router" },
+                "ownerReferences": [{ "kind": "DaemonSet" }],
+            },
+            "spec": { "nodeName": "cp1", "hostNetwork": true },
+        }));
+    });
+    assert_fails(cluster.apply(&hcl).await, &["kube-system/x on cp1 is not ready"]);
+
+    cluster.simulation.objects(|objects| objects.system_pods.clear());
+    assert_fails(cluster.apply(&hcl).await, &["UDP port 51820"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_backend_for_a_running_flannel_is_warned_about() {
+    let cluster = Cluster::shared().await;
+    let warnings = cluster.warnings(&with_wireguard(&config(&THREE))).await.unwrap();
+    assert!(warnings.contains("Flannel uses vxlan on port 8472"), "{warnings}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn machine_needs_the_kernel_modules_of_its_own_pod_network() {
+    let cluster = Cluster::empty();
+    let of_init = config(&THREE);
+    let wireguard = with_wireguard(&of_init);
+    let without_policies = of_init.replace("/kube-router:", "/other:");
+    let waived = of_init.replace(
+        "encryption_keys",
+        "ignore_preflight_errors = [\"SystemVerification\"]\nencryption_keys",
+    );
+    for (module, hcl, is_refused) in [
+        ("ip_set", &of_init, true),
+        ("ip_set", &waived, false),
+        ("nft_fib_inet", &without_policies, true),
+        ("wireguard", &wireguard, true),
+    ] {
+        let missing_modules = vec![module.to_owned()];
+        cluster.host("cp1").world().inventory =
+            Some(Inventory { missing_modules, ..Inventory::default() });
+        let result = cluster.warnings(hcl).await;
+        if is_refused {
+            assert_fails(result, &["cp1 is not ready", &format!("pod network needs ({module})")]);
+        } else {
+            result.unwrap();
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -113,7 +176,7 @@ async fn removed_manifest_leaves_its_objects_and_says_so() {
     let warnings = cluster.warnings(&without).await.unwrap();
     assert!(warnings.contains("- DaemonSet kube-flannel/kube-flannel-ds"), "{warnings}");
     cluster.apply(&without).await.unwrap();
-    assert_eq!(cluster.simulation.objects(|objects| objects.applied.len()), 6);
+    assert_eq!(cluster.simulation.objects(|objects| objects.applied.len()), 10);
 }
 
 #[tokio::test(start_paused = true)]

@@ -22,6 +22,7 @@ use crate::kube_formats::manifest::{self, Object};
 use crate::kubeadm::api::objects::{self, ApplyObject, Found, ObjectsQuery};
 use crate::kubeadm::api::{drain, request};
 use crate::kubeadm::spec::node_host::runs_kubernetes;
+use crate::kubeadm::spec::pod_network::Tunnel;
 use crate::kubeadm::turn::restart;
 use crate::{attrs, import_id};
 
@@ -167,6 +168,7 @@ impl ManifestCase<'_> {
             return Ok(planned);
         }
         let outdated = self.outdated(&mut planned.warnings)?;
+        planned.warnings.extend(self.other_tunnel());
         let checks_network =
             self.wanted.name == CNI && (self.recorded.is_empty() || self.request.in_flight);
         if outdated.is_empty() && !checks_network {
@@ -193,6 +195,23 @@ impl ManifestCase<'_> {
             planned.steps.extend(pod_network::steps(via, &all, &self.objects));
         }
         Ok(planned)
+    }
+
+    /// A `cni.hcl` that is copied from another cluster may have another backend.
+    fn other_tunnel(&self) -> Option<Diagnostic> {
+        let old = Tunnel::of(&manifest::parse(&self.recorded).ok()?)?;
+        let new = Tunnel::of(&self.objects)?;
+        if old == new {
+            return None;
+        }
+        let [old, new] =
+            [old, new].map(|tunnel| format!("{} on port {}", tunnel.backend.name(), tunnel.port));
+        let detail = format!(
+            "Flannel uses {old}, and the manifest has {new}. Each node switches when its Flannel \
+             restarts, and its pods then cannot reach those of the nodes that have not."
+        );
+        let help = "Keep the `Backend` that the cluster was created with.";
+        Some(Diagnostic::warning("Flannel's backend changes", detail).help(help))
     }
 
     /// Returns the objects that the cluster lacks, or has with another digest.

@@ -16,6 +16,7 @@ use crate::kube_formats::manifest::Object;
 use crate::kubeadm::api::drain::decode;
 use crate::kubeadm::api::network::{Crossing, Network, NetworkPod, NetworkQuery, SpreadDns};
 use crate::kubeadm::api::request;
+use crate::kubeadm::spec::pod_network::{Tunnel, has_kube_router};
 
 /// Each node first pulls the images of the CNI.
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -32,10 +33,11 @@ pub(crate) struct NetworkWait {
 #[derive(Serialize, Deserialize)]
 enum Stage {
     NodesAreReady,
+    /// So is kube-router, without which a network policy would be accepted and not enforced.
     DnsIsReady,
     /// The first reply is followed by a [`Crossing`] for each node.
     TrafficCrosses {
-        is_flannel: bool,
+        flannel_port: Option<u16>,
     },
 }
 
@@ -55,13 +57,18 @@ pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Objec
     let spread = "evict a CoreDNS pod if both share a node".to_owned();
     let cross =
         |(name, host): (&String, _)| request::ask(host, &NetworkQuery::CrossFrom(name.clone()));
-    let is_flannel = super::has_flannel(objects);
+    let flannel_port = Tunnel::of(objects).map(|tunnel| tunnel.port);
+    let pods_are_ready = if has_kube_router(objects) {
+        "CoreDNS and kube-router are ready"
+    } else {
+        "CoreDNS is ready"
+    };
     vec![
         wait(Stage::NodesAreReady, "all nodes are ready", Vec::new(), START_LIMIT),
         Step::on(via, request::call(&SpreadDns {}, spread)),
-        wait(Stage::DnsIsReady, "CoreDNS is ready", Vec::new(), START_LIMIT),
+        wait(Stage::DnsIsReady, pods_are_ready, Vec::new(), START_LIMIT),
         wait(
-            Stage::TrafficCrosses { is_flannel },
+            Stage::TrafficCrosses { flannel_port },
             "each node reaches a pod on another node",
             nodes.iter().map(cross).collect(),
             TRAFFIC_LIMIT,
@@ -78,8 +85,8 @@ pub(crate) fn status(wait: &NetworkWait, replies: &[Reply]) -> WaitStatus {
     let status = match wait.stage {
         Stage::NodesAreReady => wait.of_nodes(&network),
         Stage::DnsIsReady => wait.of_dns(&network),
-        Stage::TrafficCrosses { is_flannel } => {
-            wait.of_traffic(&network, &replies[1..], is_flannel)
+        Stage::TrafficCrosses { flannel_port } => {
+            wait.of_traffic(&network, &replies[1..], flannel_port)
         }
     };
     if status == WaitStatus::Met {
@@ -114,13 +121,19 @@ impl NetworkWait {
     }
 
     fn of_dns(&self, network: &Network) -> WaitStatus {
-        match self.pods(network).find(|pod| pod.is_dns && !pod.is_ready) {
+        let mut awaited = self.pods(network).filter(|pod| pod.is_dns || pod.enforces_policies);
+        match awaited.find(|pod| !pod.is_ready) {
             Some(pod) => pending(pod, "is not ready"),
             None => WaitStatus::Met,
         }
     }
 
-    fn of_traffic(&self, network: &Network, crossings: &[Reply], is_flannel: bool) -> WaitStatus {
+    fn of_traffic(
+        &self,
+        network: &Network,
+        crossings: &[Reply],
+        flannel_port: Option<u16>,
+    ) -> WaitStatus {
         let mut failures = Vec::new();
         for (name, reply) in self.nodes.iter().zip(crossings) {
             let has_target =
@@ -139,14 +152,16 @@ impl NetworkWait {
             return WaitStatus::Met;
         }
         let why = format!("no connection to CoreDNS works {}", failures.join(", or "));
-        let advice = if is_flannel {
-            "Flannel needs UDP port 8472 between all nodes. Open it to them, and to nobody else, in \
-             the hosts' firewall and in any on the network: see docs/requirements.md."
-        } else {
-            "Open the ports that your CNI needs between all nodes, in the hosts' firewall and in \
-             any on the network."
+        let advice = match flannel_port {
+            Some(port) => format!(
+                "Flannel needs UDP port {port} between all nodes. Open it to them, and to nobody \
+                 else, in the hosts' firewall and in any on the network: see docs/requirements.md."
+            ),
+            None => "Open the ports that your CNI needs between all nodes, in the hosts' firewall \
+                     and in any on the network."
+                .to_owned(),
         };
-        advised(WaitStatus::Pending(why), advice)
+        advised(WaitStatus::Pending(why), &advice)
     }
 
     fn of_failing_pod(&self, network: &Network) -> Option<WaitStatus> {

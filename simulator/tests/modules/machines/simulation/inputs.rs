@@ -53,6 +53,7 @@ const CONTROL_PLANE: [Input; 19] = [
         r#"merge(local.files, { "/etc/kubernetes/audit/policy.yaml" = "rules: []" })"#,
     ],
     ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
+    ["vxlan_firewall", "true", "false"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     [
         "existing_ca_fingerprints",
