@@ -1,8 +1,8 @@
-# The pod network: Flannel, with VXLAN between the nodes' declared addresses.
+# The pod network: Flannel connects the pods through the nodes' declared addresses, and kube-router
+# enforces network policies.
 #
-# VXLAN is neither encrypted nor authenticated, so open UDP port 8472 only between the nodes.
-# Flannel has no network policies. To use another CNI, replace this manifest before the first apply,
-# or delete this file and `manifests` in main.hcl. See docs/pod-network.md.
+# Flannel's backend cannot change on a running cluster. To use another CNI, replace this manifest
+# before the first apply. See docs/pod-network.md.
 
 locals {
   flannel = <<-EOT
@@ -98,6 +98,70 @@ locals {
             - { name: networks, hostPath: { path: /etc/cni/net.d } }
             - { name: plugins, hostPath: { path: /opt/cni/bin } }
             - { name: run, hostPath: { path: /run/flannel } }
+            - { name: xtables-lock, hostPath: { path: /run/xtables.lock, type: FileOrCreate } }
+    ---
+    apiVersion: v1
+    kind: ServiceAccount
+    metadata: { name: kube-router, namespace: kube-system }
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRole
+    metadata: { name: kube-router }
+    rules:
+      - { apiGroups: [""], resources: [nodes], verbs: [get, list, watch] }
+      - { apiGroups: [""], resources: [namespaces, pods, services], verbs: [list, watch] }
+      - { apiGroups: [discovery.k8s.io], resources: [endpointslices], verbs: [list, watch] }
+      - { apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [list, watch] }
+    ---
+    apiVersion: rbac.authorization.k8s.io/v1
+    kind: ClusterRoleBinding
+    metadata: { name: kube-router }
+    roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: kube-router }
+    subjects: [{ kind: ServiceAccount, name: kube-router, namespace: kube-system }]
+    ---
+    apiVersion: apps/v1
+    kind: DaemonSet
+    metadata: { name: kube-router, namespace: kube-system }
+    spec:
+      selector: { matchLabels: { k8s-app: kube-router } }
+      template:
+        metadata: { labels: { k8s-app: kube-router } }
+        spec:
+          nodeSelector: { kubernetes.io/os: linux }
+          tolerations: [{ operator: Exists }]
+          hostNetwork: true
+          priorityClassName: system-node-critical
+          serviceAccountName: kube-router
+          containers:
+            - name: kube-router
+              image: docker.io/cloudnativelabs/kube-router:v2.12.1
+              args:
+                # Only the policy controller runs. Flannel routes, and kube-proxy serves Services.
+                - --run-firewall=true
+                - --run-router=false
+                - --run-service-proxy=false
+                - --enable-cni=false
+                # This must be the cluster's `serviceSubnet`.
+                - --service-cluster-ip-range=10.96.0.0/12
+                - --health-addr=127.0.0.1
+                - --health-port=20244
+                - --metrics-port=0
+              env:
+                - { name: NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }
+              readinessProbe:
+                httpGet: { host: 127.0.0.1, port: 20244, path: /healthz }
+                periodSeconds: 5
+              # A controller that hangs would leave the policies of new pods unenforced.
+              livenessProbe:
+                httpGet: { host: 127.0.0.1, port: 20244, path: /healthz }
+                timeoutSeconds: 5
+                failureThreshold: 6
+              resources: { requests: { cpu: 50m, memory: 50Mi } }
+              securityContext:
+                allowPrivilegeEscalation: false
+                capabilities: { drop: [ALL], add: [NET_ADMIN, NET_RAW] }
+              volumeMounts: [{ name: xtables-lock, mountPath: /run/xtables.lock }]
+          volumes:
             - { name: xtables-lock, hostPath: { path: /run/xtables.lock, type: FileOrCreate } }
   EOT
 }

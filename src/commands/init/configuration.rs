@@ -22,7 +22,7 @@ use quorate_providers::release_catalog::RELEASES;
 use super::kubernetes::KubernetesArgs;
 use super::layout::{HARDENING, HARDENING_FILE, Layout, formatted};
 use super::machine::{MemberArg, SshHosts};
-use super::pod_network::{CNI, CNI_FILE, PodNetwork};
+use super::pod_network::{CNI_FILE, PodNetwork};
 use super::preparation::Preparation;
 use crate::commands::status::ssh_host;
 use crate::files::releases;
@@ -164,24 +164,23 @@ fn write_layout(context: &mut Context, layout: &Layout<'_>, created: &str) -> Re
     create_file(CONFIGURATION, &layout.configuration())?;
     create_file(HARDENING_FILE, HARDENING)?;
     let network = PodNetwork::of(layout.kubernetes);
-    if network == PodNetwork::Flannel {
-        create_file(CNI_FILE, CNI)?;
+    let services = layout.subnets.services.map(|subnet| subnet.to_string());
+    if let Some(text) = network.file(services.as_deref()) {
+        create_file(CNI_FILE, &text)?;
     }
     let (version, pods) = (layout.kubernetes.version(), layout.subnets.pods);
     for line in [
         format!("{created}, and kubeadm sets up Kubernetes {version}."),
         format!("The pod subnet is {pods}. It is permanent after the first apply."),
         format!("Created {HARDENING_FILE}, with the audit log and other CIS settings."),
-        network.note(),
     ] {
         context.ui.line(line)?;
     }
-    for note in layout.preparation.notes() {
+    for note in [network.notes(), layout.preparation.notes()].concat() {
         context.ui.line(note)?;
     }
     let warning = minor_of(version).and_then(|it| RELEASES.new_cluster_out_of_support(it, now()));
     context.diagnostics.extend_with(warning);
-    context.diagnostics.extend_with(network.exposure(layout.kubernetes));
     Ok(())
 }
 

@@ -97,7 +97,7 @@ impl KubernetesArgs {
         // kubeadm creates the cluster on the control plane node with the first name.
         nodes.sort_by_key(|(name, _, node)| (!node.is_control_plane, *name));
         let nodes: Vec<_> = nodes.into_iter().map(|(_, host, node)| (host, node)).collect();
-        new_nodes::of_defaults(look, &nodes, &PodNetwork::of(self).registries()).await
+        new_nodes::of_defaults(look, &nodes, &PodNetwork::of(self).needs()).await
     }
 
     /// Checks the names that bare addresses have got from their hosts.
