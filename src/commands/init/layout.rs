@@ -15,7 +15,7 @@ use super::configuration::{
 };
 use super::kubernetes::KubernetesArgs;
 use super::machine::{MemberArg, SshHosts};
-use super::pod_network::{CNI_FILE, PodNetwork};
+use super::pod_network::PodNetwork;
 use super::preparation::Preparation;
 
 /// The name of the file with the audit log and the other CIS settings.
@@ -129,9 +129,7 @@ impl Layout<'_> {
         lines.push(string("kubernetes_version", self.kubernetes.version()));
         lines.extend(kubernetes_mirror.iter().map(|mirror| string("kubernetes_mirror", mirror)));
         lines.push(r#"encryption_keys = ["key1"]"#.to_owned());
-        if PodNetwork::of(self.kubernetes) == PodNetwork::Flannel {
-            lines.push(format!("manifests = {{ cni = local.flannel }} # in {CNI_FILE}"));
-        }
+        lines.extend(PodNetwork::of(self.kubernetes).inputs());
         lines.push(self.settings());
         block(r#"module "kubernetes""#, &lines)
     }
@@ -204,7 +202,7 @@ mod tests {
     use super::*;
     use crate::commands::init::configuration::check_machines;
     use crate::commands::init::migrate::InitArgs;
-    use crate::commands::init::pod_network::CNI;
+    use crate::commands::init::pod_network::CNI_FILE;
     use crate::reference::tests::assert_valid;
 
     #[derive(Parser)]
@@ -225,7 +223,8 @@ mod tests {
         let layout =
             Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets, preparation };
         let text = layout.configuration();
-        let files = [(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING), (CNI_FILE, CNI)];
+        let cni = PodNetwork::of(kubernetes).file(None).unwrap_or_default();
+        let files = [(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING), (CNI_FILE, &*cni)];
         assert_valid(files.into_iter().collect());
         Ok(text)
     }

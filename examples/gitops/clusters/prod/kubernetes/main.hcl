@@ -35,6 +35,7 @@ module "kubernetes" {
   kubernetes_version = "1.37.3"
   encryption_keys    = ["key1"]
   manifests          = { cni = local.flannel } # in cni.hcl
+  vxlan_firewall     = true
 
   # The locals are in hardening.hcl.
   files                 = local.files
