@@ -166,7 +166,7 @@ fn order(plan: &Plan, cluster: &PlannedObject, creates_etcd: bool) -> String {
     }
     for object in own.filter(|object| *object.addr.block.kind == *manifest::KIND) {
         if is_flannel_of_init(plan, object) {
-            steps.push("install Flannel".to_owned());
+            steps.push("install Flannel and kube-router".to_owned());
         } else if let Some(name) = object.change.after().and_then(manifest::name_of) {
             steps.push(format!("apply the manifest {name}"));
         }

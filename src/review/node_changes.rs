@@ -6,13 +6,14 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
 use quorate_engine::world::ReleaseSwitch;
+use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::{cluster, join, manifest};
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
 use super::sections::host_of;
-use super::settings::{Comparison, Setting, previous, text};
+use super::settings::{Baseline, Comparison, Setting, previous, text};
 use super::{creation, folded, grouped};
 use crate::wording::text::{count, some_of};
 
@@ -62,6 +63,7 @@ pub fn changes(
     let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
     let upgrade = upgrade(order).or_else(|| release_switch(order));
+    let firewall = own.clone().find_map(vxlan_firewall);
     let existing = own.filter(|comparison| comparison.old().is_some());
     // The state records a new version at once, although no node may get it from this plan.
     let mut changes = settings(existing, upgrade.is_some() || is_upgrade_postponed);
@@ -70,6 +72,7 @@ pub fn changes(
     changes.extend(membership(objects));
     changes.extend(etcd_certificates(objects));
     changes.extend(dropped_manifests(objects));
+    changes.extend(firewall);
 
     // Without these lines, a plan that changes only undescribed objects would look empty.
     if changes.is_empty() {
@@ -83,6 +86,19 @@ pub fn changes(
     }
     changes.sort_by_key(|(kind, _)| *kind);
     changes.into_iter().map(|(kind, description)| Change { kind, description }).collect()
+}
+
+/// Describes a change of the input `vxlan_firewall`. The rules of one node come and go with it.
+fn vxlan_firewall(rules: &Comparison<'_>) -> Option<Described> {
+    if BuiltinBlock::of(&rules.object.addr) != Some(BuiltinBlock::VxlanRules) {
+        return None;
+    }
+    let line = match rules.baseline {
+        _ if rules.removes_block => "Remove the firewall rules for VXLAN",
+        Baseline::Defaults => "Load firewall rules for VXLAN on each node",
+        Baseline::Own(_) | Baseline::Sibling(..) => return None,
+    };
+    Some((ChangeKind::Firewall, line.to_owned()))
 }
 
 /// Describes an upgrade from the turns of the nodes, because one that resumes changes no setting.

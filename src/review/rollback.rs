@@ -302,6 +302,10 @@ impl Review<'_> {
             ("kubeadm_cluster" | "kubeadm_node", "kubernetes_version" | "emulating_version") => {
                 self.changes_kubernetes_release()
             }
+            // That package comes and goes with the rules of `vxlan_firewall`.
+            ("host_package", "names") if comparison.is_generated => {
+                setting.elements().is_some_and(|names| names.added == ["nftables"])
+            }
             // A new minor version of containerd can migrate its database.
             ("container_runtime", _) if setting.key == "version" => {
                 let [old, new] = [setting.old_text(), setting.new_text()]

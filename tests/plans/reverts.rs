@@ -153,6 +153,13 @@ async fn settings_of_kubernetes_its_runtime_and_a_soak_period() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn firewall_for_vxlan() {
+    let (on, off) = ("vxlan_firewall     = true", "vxlan_firewall     = false");
+    assert_reverts(&[], &[&[(on, off)]]).await;
+    assert_reverts(&[(on, off)], &[&[(off, on)]]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn later_steps_of_a_key_rotation() {
     let changes: [&[Edit]; 2] =
         [&[(SECOND_KEY.1, SECOND_KEY_FIRST.1)], &[(SECOND_KEY.1, SECOND_KEY.0)]];

@@ -214,6 +214,33 @@ async fn logs_that_reveal_more_or_keep_less_and_new_roles_count_as_access() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn access_says_who_can_send_packets_to_pods() {
+    const OPEN: &str = "Whoever reaches UDP port 8472 of a node can send packets to pods";
+    let no_firewall = ("vxlan_firewall     = true", "");
+    let wireguard = (r#""Type": "vxlan""#, r#""Type": "wireguard""#);
+    let other_port = (r#""Type": "vxlan""#, r#""Type": "vxlan", "Port": 4789"#);
+    let fresh = SimulatedCluster::fresh();
+    let running = SimulatedCluster::of_readme(&[]).await;
+    for (cluster, edits, expected) in [
+        (&fresh, &[][..], Some("Machines on the nodes' private network")),
+        (&fresh, &[no_firewall], Some(OPEN)),
+        (&fresh, &[other_port], Some("Whoever reaches UDP port 4789")),
+        (&fresh, &[no_firewall, wireguard], None),
+        (&running, &[no_firewall], Some(OPEN)),
+        (&running, &[WORKER], None),
+    ] {
+        let access = cluster.summary(&hcl(edits)).await["access"].to_string();
+        match expected {
+            Some(line) => assert!(access.contains(line), "{edits:?}: {access}"),
+            None => {
+                let mut words = ["packets", "VXLAN", "manifest", "nftables"].into_iter();
+                assert!(!words.any(|word| access.contains(word)), "{edits:?}: {access}");
+            }
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn moved_data_and_a_dropped_manifest_are_named() {
     let cluster = SimulatedCluster::of_readme(&[]).await;
     for (edit, change) in [

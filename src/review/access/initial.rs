@@ -4,13 +4,13 @@
 
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_providers::kubeadm::resource::manifest::KIND;
+use quorate_providers::kubeadm::spec::pod_network::{Backend, cni_file};
 
 use crate::review::creation::{cluster_fields, creates_kubernetes};
 use crate::review::settings::{Comparison, Setting, text};
 
-/// The files that `init` writes beside `main.hcl`.
+/// A file that `init` writes beside `main.hcl`.
 const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");
-const CNI: &str = include_str!("../../../examples/three-machines/cni.hcl");
 
 /// The API server's volumes, by name and in Docker's notation. The name counts, because a volume
 /// with that of one of kubeadm's would replace it.
@@ -67,7 +67,8 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
     }
 }
 
-/// Returns true if a `kubernetes_manifest` gives a new cluster the unedited Flannel of `init`.
+/// Returns true if a `kubernetes_manifest` gives a new cluster the unedited Flannel and
+/// kube-router of `init`.
 pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
     if *manifest.addr.block.kind != *KIND {
         return false;
@@ -75,12 +76,17 @@ pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
     let mut own = plan.objects.iter().filter(|object| object.addr.module == manifest.addr.module);
     let cluster = own.find(|object| creates_kubernetes(object));
     let Some(cluster) = cluster.and_then(|object| object.change.after()) else { return false };
-    let Some(subnet) = cluster_fields(cluster).remove("networking.podSubnet") else { return false };
-    let flannel = heredoc(CNI, "flannel").replace("${local.pod_subnet}", &subnet);
-    manifest.change.after().and_then(|after| text(after, "manifest")) == Some(&flannel)
+    let fields = cluster_fields(cluster);
+    let Some(pods) = fields.get("networking.podSubnet") else { return false };
+    let services = fields.get("networking.serviceSubnet").map(String::as_str);
+    let declared = manifest.change.after().and_then(|after| text(after, "manifest"));
+    [Backend::Vxlan, Backend::WireGuard].into_iter().any(|backend| {
+        let written = heredoc(&cni_file(backend, services), "flannel");
+        declared == Some(&written.replace("${local.pod_subnet}", pods))
+    })
 }
 
-/// Returns the text of a local in one of those files.
+/// Returns the text of a local in a file that `init` writes.
 fn heredoc(hcl: &str, local: &str) -> String {
     let start = format!("{local} = <<-EOT");
     let lines = hcl.lines().skip_while(|line| line.trim() != start).skip(1);

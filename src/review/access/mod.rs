@@ -10,6 +10,7 @@ mod hosts;
 mod initial;
 mod listeners;
 mod manifests;
+mod pod_network;
 mod resources;
 mod routine;
 mod sentences;
@@ -48,7 +49,7 @@ pub enum Effect {
 pub enum AccessKind {
     /// An address on which etcd listens, or which it advertises.
     Listener,
-    /// The sources that may connect to etcd.
+    /// The sources that may connect to etcd, or send packets to pods.
     Firewall,
     /// A setting of etcd that is not known to be routine, such as a TLS flag.
     Authentication,
@@ -135,7 +136,8 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
     for comparison in comparisons {
         let module = &comparison.object.addr.module;
         let cluster = clusters.iter().rfind(|cluster| module.0.starts_with(&cluster.0));
-        for mut access in of_object(plan, comparison) {
+        let of_network = pod_network::access(plan, comparison);
+        for mut access in of_object(plan, comparison).into_iter().chain(of_network) {
             if clusters.len() > 1
                 && let Some(cluster) = cluster
             {

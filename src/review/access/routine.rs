@@ -138,7 +138,8 @@ const KUBELET_FIELDS: &[&str] = &[
 ];
 
 /// The packages that the built-in modules install by default.
-const DEFAULT_PACKAGES: &[&str] = &["age", "etcd-client", "etcd-server", "haproxy", "rclone"];
+const DEFAULT_PACKAGES: &[&str] =
+    &["age", "etcd-client", "etcd-server", "haproxy", "nftables", "rclone"];
 
 const OFFICIAL_IMAGES: &str = "registry.k8s.io/etcd";
 

@@ -53,6 +53,10 @@ fn is_explained_file(
     if file.follows_machines || BuiltinBlock::of(addr) == Some(BuiltinBlock::FirewallRules) {
         return true;
     }
+    // The only input of these rules is the address of their node, which has its own line.
+    if BuiltinBlock::of(addr) == Some(BuiltinBlock::VxlanRules) {
+        return true;
+    }
     let stored = match &file.object.drift {
         Some(Drift::Changed { stored, .. }) => Some(stored),
         _ => file.old(),
