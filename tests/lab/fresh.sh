@@ -95,7 +95,8 @@ systemctl daemon-reload
 systemctl reset-failed
 modules=/lib/modules/$(uname -r)
 mkdir -p "$modules"
-printf 'kernel/%s.ko\n' overlay br_netfilter > "$modules/modules.builtin"
+printf 'kernel/%s.ko\n' overlay br_netfilter nf_tables nft_ct nft_fib_inet vxlan ip_set \
+  ip_set_hash_ip ip_set_hash_net xt_NFLOG xt_multiport xt_physdev xt_set > "$modules/modules.builtin"
 depmod 2> /dev/null
 sysctl -qew net.ipv4.ip_forward=0 net.bridge.bridge-nf-call-iptables=0 \
   net.bridge.bridge-nf-call-ip6tables=0

@@ -37,6 +37,7 @@ pub(super) fn init_for_prepared_nodes(
         "kubernetes_mirror",
         "encryption_keys",
         "manifests",
+        "vxlan_firewall",
         "files",
         "kubelet_configuration",
         "cluster_configuration",

@@ -11,6 +11,7 @@
 mod adopted_kubernetes;
 mod adoption;
 mod backups;
+mod closed_network_kubernetes;
 mod compromised_worker;
 mod configuration;
 mod coverage;

@@ -9,7 +9,7 @@ use regex::Regex;
 
 use super::reader::assert_contains;
 use super::shared_cluster::{Layout, SharedCluster};
-use super::{encrypted_kubernetes, layout_kubernetes};
+use super::{closed_network_kubernetes, encrypted_kubernetes, layout_kubernetes};
 use crate::kubernetes::{until, wait_for_api_server};
 use crate::{judge, lab};
 
@@ -177,6 +177,8 @@ fn readme_example_is_created_on_fresh_machines_and_survives_their_loss() {
         &[
             ("creation", is_created),
             ("hardening", layout_kubernetes::is_hardened),
+            ("vxlan", closed_network_kubernetes::only_nodes_can_send_vxlan),
+            ("network policy", closed_network_kubernetes::network_policies_are_enforced),
             ("runtime", upgrade_the_runtime),
             ("taint", layout_kubernetes::taint_converges),
             ("kubeadm reset", layout_kubernetes::member_survives_kubeadm_reset),
