@@ -1,12 +1,14 @@
 //! Deletes and changes each input of the modules `control-plane` and `host-preparation` in turn.
 //! Each plan is either refused with a next step, or applied under the invariants.
 
+use std::collections::BTreeSet;
+
 use quorate_engine::scope::PlanOptions;
+use quorate_providers::modules::builtin_modules;
 use tokio::sync::OnceCell;
 
 use super::desired::Desired;
 use super::run::{Ending, Run, Trace};
-use crate::file;
 use crate::fixture::Fixture;
 use crate::machines::shared;
 
@@ -161,11 +163,11 @@ async fn try_edit(edit: Edit<'_>, trace: Trace) -> Result<(), String> {
 #[test]
 fn table_has_every_input() {
     for (_, source, inputs) in MODULES {
-        let variables = file(&format!("modules/{source}/variables.hcl"));
-        let declared = variables
-            .lines()
-            .filter_map(|line| line.strip_prefix("variable \"")?.strip_suffix("\" {"));
-        assert_eq!(Vec::from_iter(declared), Vec::from_iter(inputs.iter().map(|[name, ..]| *name)));
+        let lines = builtin_modules()[source].iter().flat_map(|(_, text)| text.lines());
+        let declared: BTreeSet<&str> = lines
+            .filter_map(|line| line.strip_prefix("variable \"")?.strip_suffix("\" {"))
+            .collect();
+        assert_eq!(declared, inputs.iter().map(|[name, ..]| *name).collect());
     }
 }
 
