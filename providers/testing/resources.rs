@@ -187,6 +187,7 @@ impl<'a> PlanCase<'a> {
             renew: false,
             is_part_of_restore: false,
             removed_cas: &[],
+            recorded_keys: &[],
             prior: self.prior,
             found: self.found,
             config: self.config,

@@ -131,6 +131,18 @@ mod tests {
     }
 
     #[test]
+    fn call_may_differ_only_in_its_unknown_fields() {
+        let call = |user: &str, role: &str| {
+            let request = serde_json::json!({ "bind": { "user": user, "role": role } });
+            Planned::new(Value::NULL, vec![Step::local(Op::Call { request, what: String::new() })])
+        };
+        let approved = call(crate::world::UNKNOWN_FIELD, "view");
+        assert_eq!(check_consistent(&call("ada", "view"), &approved), Ok(()));
+        assert!(check_consistent(&call("ada", "edit"), &approved).is_err());
+        assert!(check_consistent(&call("ada", "view"), &call("bob", "view")).is_err());
+    }
+
+    #[test]
     fn known_values_must_not_change() {
         assert!(check_consistent(&text("a"), &text("b")).is_err());
         let other_value = planned(Content::Plain(b"a".as_slice().into()), Value::from("b"));

@@ -27,7 +27,7 @@ use std::ops::{Range, RangeInclusive};
 use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, Key};
 use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::quorum::{ClusterId, Member, MemberChange, ObservedCluster, ObservedMember, Turn};
@@ -86,6 +86,10 @@ pub struct PlanRequest<'a> {
     pub replaced: Option<&'a Value>,
     /// The CAs that were removed from the address of an object that is not in the state.
     pub removed_cas: &'a [RemovedCa],
+    /// The keys of the instances of this block in the state, if the object
+    /// [spans hosts](Resource::spans_hosts). They tell what another instance owns in a cluster from
+    /// what none does.
+    pub recorded_keys: &'a [Key],
     /// The configuration as written. It includes values that the schema does not keep, such as
     /// facts of a host.
     pub config: &'a Value,

@@ -916,7 +916,29 @@ impl Step {
         {
             *content = Content::Unknown;
         }
+        if let Op::Call { request, .. } = &mut op
+            && let Op::Call { request: planned_request, .. } = &planned.op
+        {
+            forget_unknown_fields(request, planned_request);
+        }
         self.host == planned.host && op == planned.op
+    }
+}
+
+/// Stands for a text in the request of an [`Op::Call`] that only apply can determine, such as a
+/// random name.
+pub const UNKNOWN_FIELD: &str = "(known after apply)";
+
+/// Puts [`UNKNOWN_FIELD`] back in place of each text that has filled it in.
+fn forget_unknown_fields(request: &mut Json, planned: &Json) {
+    match request {
+        Json::String(text) if planned == UNKNOWN_FIELD => UNKNOWN_FIELD.clone_into(text),
+        Json::Object(fields) => {
+            for (name, field) in fields {
+                forget_unknown_fields(field, &planned[name.as_str()]);
+            }
+        }
+        _ => {}
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Planner, Request, unreadable};
-use crate::addr::{ConfigAddr, InstanceAddr, shell_quoted};
+use crate::addr::{ConfigAddr, InstanceAddr, Key, shell_quoted};
 use crate::advice::{Help, help};
 use crate::config::Config;
 use crate::config_graph::{ConfigGraph, Node};
@@ -199,6 +199,7 @@ impl Planner<'_> {
         }
         Request {
             removed_cas,
+            recorded_keys: self.recorded_keys(&instance.addr),
             now: self.inputs.now,
             is_part_of_restore: self.options.is_part_of_restore,
             ignore: instance.block.lifecycle.ignore_changes.clone(),
@@ -207,6 +208,17 @@ impl Planner<'_> {
             turn: self.turns.get(&(instance.addr.clone(), ChangePhase::CreateOrUpdate)).cloned(),
             ..Request::default()
         }
+    }
+
+    /// Other blocks can have thousands of instances, each of which would list all the others.
+    fn recorded_keys(&self, addr: &InstanceAddr) -> Vec<Key> {
+        if !self.inputs.registry.spans_hosts(addr) {
+            return Vec::new();
+        }
+        let stored = self.state.objects.keys();
+        let instances =
+            stored.filter(|other| other.module == addr.module && other.block == addr.block);
+        instances.filter_map(|instance| instance.key.clone()).collect()
     }
 
     /// Plans an imported object as if it had always been in the state.

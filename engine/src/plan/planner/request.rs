@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::addr::InstanceAddr;
+use crate::addr::{InstanceAddr, Key};
 use crate::config::IgnoreChanges;
 use crate::diag::Diagnostic;
 use crate::evaluation::Configured;
@@ -24,6 +24,8 @@ pub struct Request {
     pub lost: Option<Value>,
     /// See [`PlanRequest::removed_cas`].
     pub removed_cas: Vec<RemovedCa>,
+    /// See [`PlanRequest::recorded_keys`].
+    pub recorded_keys: Vec<Key>,
     /// True if the type must overwrite what it finds, and repeat its steps and waits. See
     /// [`PlanRequest::in_flight`] for the causes.
     pub in_flight: bool,
@@ -61,6 +63,7 @@ impl Request {
             lost: self.lost.as_ref(),
             replaced: if prior.is_none() { self.prior.as_ref() } else { None },
             removed_cas: &self.removed_cas,
+            recorded_keys: &self.recorded_keys,
             config: &configured.raw,
             proposed: &proposed,
             in_flight: self.in_flight,

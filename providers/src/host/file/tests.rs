@@ -71,6 +71,7 @@ impl<R: Resource> Harness<R> {
             renew: false,
             is_part_of_restore: false,
             removed_cas: &[],
+            recorded_keys: &[],
             prior: prior.as_ref(),
             found: found.as_ref(),
             config,

@@ -183,6 +183,7 @@ fn new_request<'r>(
         renew: false,
         is_part_of_restore: false,
         removed_cas: &[],
+        recorded_keys: &[],
         missing: &[],
     }
 }
