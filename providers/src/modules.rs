@@ -44,6 +44,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "manifests.hcl",
             "outputs.hcl",
             "release.hcl",
+            "users.hcl",
             "variables.hcl",
             "vxlan_firewall.hcl"
         ),

@@ -11,7 +11,7 @@ use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards};
 use crate::kubeadm::{
     KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
-    RollingMachines,
+    KubernetesUser, RollingMachines,
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
@@ -47,6 +47,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
         .resource(Arc::new(KubernetesManifest))
+        .resource(Arc::new(KubernetesUser))
         .machines(Arc::new(RollingMachines))
         .conditions(waits::CONDITIONS)
         .verifier(verify, safeguards);

@@ -324,6 +324,9 @@ impl Inner {
             ["kube-proxy", "daemonsets", ..] => {
                 self.kubernetes.kube_proxy.as_deref().map(kube_proxy)
             }
+            ["clusterrolebindings", ..] => Some(self.kubernetes.objects.page_of_bindings()),
+            [name, "clusterrolebindings", ..] => self.kubernetes.objects.binding(name),
+            [name, "clusterroles", ..] => self.kubernetes.objects.cluster_role(name),
             [name, "leases", ..] => Some(self.lease(name)),
             // Only a pod that passes its probes is read.
             [pod, "pods", ..] => {

@@ -40,6 +40,7 @@ use quorate_providers::etcd_api::{
 };
 use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::ManifestEdit;
+use quorate_providers::kubeadm::api::bindings::SetBinding;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
 use quorate_providers::kubeadm::api::objects::ApplyObject;
 use quorate_providers::kubeadm::spec::encryption_config::layout::EncryptionKey;
@@ -758,6 +759,9 @@ impl ServiceSimulator for Simulation {
             }
             if let Ok(request) = ApplyObject::deserialize(&call["ApplyObject"]) {
                 return self.inner().kubernetes.objects.apply(&request);
+            }
+            if let Ok(request) = SetBinding::deserialize(&call["SetBinding"]) {
+                return self.inner().kubernetes.objects.set_binding(request);
             }
             if call.get("SpreadDns").is_some() {
                 self.inner().spread_dns();

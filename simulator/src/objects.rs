@@ -1,7 +1,8 @@
-//! Simulates the objects of manifests, and the pods of CoreDNS.
+//! Simulates the objects of manifests, the bindings of users, and the pods of CoreDNS.
 
 use std::collections::BTreeMap;
 
+use quorate_providers::kubeadm::api::bindings::{Binding, PREFIX, SetBinding};
 use quorate_providers::kubeadm::api::network::{Network, NetworkNode, NetworkPod};
 use quorate_providers::kubeadm::api::objects::ApplyObject;
 use serde_json::{Value as Json, json};
@@ -18,11 +19,18 @@ const KINDS: [(&str, bool); 6] = [
     ("ServiceAccount", true),
 ];
 
+/// The ClusterRoles for people that every cluster has.
+const DEFAULT_ROLES: [&str; 4] = ["cluster-admin", "admin", "edit", "view"];
+
 /// What the API has besides nodes and the workload.
 #[derive(Clone, Default)]
 pub struct Objects {
     /// The applied objects, by kind and name, such as `Namespace/kube-flannel`.
     pub applied: BTreeMap<String, Json>,
+    /// The bindings of users, by the name of the user.
+    pub bindings: BTreeMap<String, Binding>,
+    /// True if an admission webhook rejects each change of those.
+    pub rejects_bindings: bool,
     /// The node of each pod of CoreDNS.
     pub dns_nodes: Vec<String>,
     /// Further pods of the whole cluster.
@@ -53,6 +61,34 @@ impl Objects {
         }
         self.applied.insert(format!("{}/{}", id.kind, id.name), request.annotated());
         Ok(())
+    }
+
+    pub(super) fn set_binding(&mut self, request: SetBinding) -> Result<(), String> {
+        if self.rejects_bindings {
+            return Err("an admission webhook denied the request".to_owned());
+        }
+        match request.binding {
+            Some(binding) => self.bindings.insert(request.user, binding),
+            None => self.bindings.remove(&request.user),
+        };
+        Ok(())
+    }
+
+    pub(super) fn binding(&self, name: &str) -> Option<Json> {
+        let user = name.strip_prefix(PREFIX)?;
+        Some(self.bindings.get(user)?.object(user))
+    }
+
+    pub(super) fn page_of_bindings(&self) -> Json {
+        let bindings = self.bindings.iter().map(|(user, binding)| binding.object(user));
+        json!({ "items": Vec::from_iter(bindings) })
+    }
+
+    pub(super) fn cluster_role(&self, name: &str) -> Option<Json> {
+        if DEFAULT_ROLES.contains(&name) {
+            return Some(json!({ "metadata": { "name": name } }));
+        }
+        self.applied.get(&format!("ClusterRole/{name}")).cloned()
     }
 
     pub(super) fn pods(&self) -> Vec<Json> {

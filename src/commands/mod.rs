@@ -136,7 +136,7 @@ pub enum Command {
     /// Issue certificates for etcd's clients, and list all certificates.
     #[command(subcommand, after_help = "Example:\n  quorate cert issue patroni")]
     Cert(cert::CertCommand),
-    /// Get the kubeconfig or the keys of the Kubernetes control plane.
+    /// Get a kubeconfig or the keys of the Kubernetes control plane.
     #[command(subcommand, after_help = "Example:\n  quorate kubernetes kubeconfig ~/.kube/config")]
     Kubernetes(kubernetes::KubernetesCommand),
     /// Show who changed the cluster or its state, when, and with what result.

@@ -90,6 +90,12 @@ impl Environment {
         absolute(variable).or_else(|| Some(absolute("HOME")?.join(below_home)))
     }
 
+    /// Returns the login name, which is empty if the environment has none.
+    pub fn login(&self) -> String {
+        let name = ["USER", "LOGNAME"].into_iter().find_map(|variable| self.get(variable));
+        name.unwrap_or_default().to_string_lossy().into_owned()
+    }
+
     /// Returns the user and host name: `ada@laptop`.
     pub fn who(&self) -> String {
         let text = |name| Some(self.get(name)?.to_string_lossy().into_owned());

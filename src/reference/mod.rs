@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 27] = examples![
+const EXAMPLES: [(&str, &str); 28] = examples![
     "container_runtime",
     "data.cni_plugins_release",
     "data.containerd_release",
@@ -51,6 +51,7 @@ const EXAMPLES: [(&str, &str); 27] = examples![
     "kubeadm_node",
     "kubelet_dropin",
     "kubernetes_manifest",
+    "kubernetes_user",
     "pki_ca",
     "pki_certificate",
     "pki_crl",

@@ -1,7 +1,6 @@
 //! The audit trail in the state.
 
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use quorate_engine::digest::sha256_hex;
@@ -9,8 +8,8 @@ use serde_json::Value as Json;
 
 use super::Workspace;
 use super::client_certificates::SYSTEMD;
-use super::compatibility::fixture;
 use super::hardening::SNAPSHOT;
+use super::kubeconfig::{KUBECONFIG, use_recorded_state};
 use super::saved::{path, refused, succeeds};
 use super::unreachable_hosts::applied;
 
@@ -81,43 +80,17 @@ fn reading_a_sensitive_output_is_recorded_and_changes_nothing_else() {
     assert!(String::from_utf8_lossy(&locked_out.stderr).contains("Not recorded in the history"));
 }
 
-/// Makes every host in a state this machine, with its files below `root`.
-fn use_local_hosts(value: &mut Json, root: &Path) {
-    if value.get("transport").is_some_and(|transport| transport == "ssh") {
-        value["transport"] = "local".into();
-        value["root"] = root.to_str().unwrap().into();
-        value["sudo"] = false.into();
-    }
-    for child in value.as_object_mut().into_iter().flat_map(|object| object.values_mut()) {
-        use_local_hosts(child, root);
-    }
-}
-
 #[test]
 fn kubeconfig_and_downloaded_snapshots_are_recorded() {
     let workspace = applied(SYSTEMD);
-    let script = r#"mkdir -p node/etc/kubernetes; cat > node/etc/kubernetes/admin.conf <<END
-clusters: [{name: prod, cluster: {server: "https://cp", certificate-authority-data: ca}}]
-users:
-- user:
-    client-certificate-data: $(base64 -w 0 hosts/infra0/etc/etcd/member.crt)
-    client-key-data: key
-END"#;
-    let mut shell = Command::new("sh");
-    assert!(
-        shell.args(["-ec", script]).current_dir(path(&workspace, "")).status().unwrap().success()
-    );
-    let mut state: Json =
-        serde_json::from_slice(&fs::read(fixture("quorate.state.json")).unwrap()).unwrap();
-    use_local_hosts(&mut state, &path(&workspace, "node"));
-    fs::write(path(&workspace, "quorate.state.json"), state.to_string()).unwrap();
+    use_recorded_state(&workspace, |_| {});
     let earlier = history(&workspace).len();
     let local = path(&workspace, "s.db");
     fs::write(&local, SNAPSHOT).unwrap();
     let remote = format!("cp0:{}", local.display());
     let run = |arguments: &str| succeeds(&workspace, &format!("quorate {arguments}"));
 
-    run("kubernetes kubeconfig config");
+    succeeds(&workspace, &format!("{KUBECONFIG} config"));
     assert!(refused(&workspace, "quorate kubernetes kubeconfig config", 1).contains("overwritten"));
     for snapshot in ["s.db", &remote] {
         run(&format!("snapshot show {snapshot}"));

@@ -25,6 +25,7 @@ mod history;
 mod identity;
 mod import_certificate;
 mod input_values;
+mod kubeconfig;
 mod kubernetes_releases;
 mod limits;
 mod lost_state;

@@ -817,6 +817,7 @@ impl Machine for Fake {
         }
         // The real client answers it, because it only combines other queries.
         let combining = [
+            "Bindings",
             "Encryption",
             "Health",
             "InEffect",

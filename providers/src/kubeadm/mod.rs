@@ -5,22 +5,24 @@
 //! |---|---|
 //! | `spec` | What a node should have: settings, components, paths, keys and certificates |
 //! | `commands` | The steps that run kubeadm, install binaries and keep backups |
-//! | `api` | The client of the API server: drains, manifests and the pod network |
+//! | `api` | The client of the API server: drains, manifests, bindings and the pod network |
 //! | `encryption` | The rules for the keys that encrypt Secrets |
 //! | `observe` | What a node has: its state, its health, its files and its drift |
 //! | `turn` | The change that a node gets, its place in the order, and the steps around it |
-//! | `resource` | The five resource types |
+//! | `resource` | The six resource types |
 //! | `status` | The reports of all nodes of a cluster |
 //! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
 //! | `rollout` | The turns of all nodes in a plan: upgrades, runtimes and removals |
 //! | `safety` | The verifier of a whole plan |
 //! | `recovery`, `adoption` | Restores and exports, and taking over a running control plane |
+//! | `credentials` | The kubeconfigs of people |
 //! | `requests` | Passes each request to the layer that answers it |
 
 pub mod adoption;
 pub mod api;
 pub mod checks;
 pub mod commands;
+pub mod credentials;
 mod encryption;
 pub mod observe;
 pub mod recovery;
@@ -42,6 +44,7 @@ pub use self::resource::manifest::KubernetesManifest;
 pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;
 pub use self::resource::node_config::versions::upgrades_components;
+pub use self::resource::user::KubernetesUser;
 pub use self::rollout::RollingMachines;
 pub use self::safety::verify;
 pub use self::spec::paths::API_SERVER;

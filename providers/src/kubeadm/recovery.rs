@@ -2,13 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base64::prelude::{BASE64_STANDARD, Engine as _};
-use quorate_engine::advice::{Argument, Quorate, Scope, help};
+use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Env;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, join_all};
-use serde_json::{Value as Json, json};
 use zeroize::Zeroizing;
 
 use super::encryption::installed::{KeysReply, KeysRequest};
@@ -16,28 +14,34 @@ use crate::kube_formats::encryption::Encryption;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kube_formats::yaml;
-use crate::kubeadm::api::{client, request};
+use crate::kubeadm::api::request;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::capture::{CaptureRequest, CaptureVerdict, NodeReply, ObservedNode};
 use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, known};
 use crate::kubeadm::resource::cluster::{
     self, Captured, ControlPlaneAttrs, is_managed, node_hosts, real_nodes,
 };
-use crate::kubeadm::resource::readiness::API_SERVER_PORT;
-use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::declared_file::secret;
 use crate::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use crate::kubeadm::spec::keys::{Capture, encryption_destination};
-use crate::kubeadm::spec::node_host::NodeHost;
-use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF};
+use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
 use crate::kubeadm::spec::version::release_of;
-use crate::tls::bundle;
 
 /// Returns true if a host responds, and kubeadm has not set it up.
 pub async fn is_known_not_to_be_node(look: &dyn Look, host: &Host) -> bool {
     let query = Query::File { path: KUBELET_CONF.to_owned(), content: WantContent::Never };
     look.ask(host, vec![query]).await.is_ok_and(|replies| replies == [Reply::Absent])
+}
+
+/// Returns the hosts of an object's nodes that respond, and whose kubelet has an API server to run.
+pub async fn api_server_hosts(look: &dyn Look, object: &Value) -> Vec<Host> {
+    let queries = node_hosts(object).into_iter().map(async |node| {
+        let query = Query::File { path: MANIFEST.to_owned(), content: WantContent::Never };
+        let replies = look.ask(&node.host, vec![query]).await.ok()?;
+        matches!(replies[..], [Reply::File(_)]).then_some(node.host)
+    });
+    join_all(queries).await.into_iter().flatten().collect()
 }
 
 /// Returns true if an object has a key that encrypts data in etcd.
@@ -287,149 +291,4 @@ pub fn export(
         }
     }
     Ok(files.into_iter().map(|(name, text)| (name, text.into())).collect())
-}
-
-/// The administrator's kubeconfig of one node.
-pub struct AdminKubeconfig {
-    /// The node.
-    pub host: Host,
-    /// The content of the file, including the private key.
-    pub text: Zeroizing<String>,
-    /// The names of its contexts, the current one first, if it has one for each node.
-    pub node_contexts: Vec<String>,
-    /// When its certificate expires, as Unix time.
-    pub not_after: i64,
-}
-
-/// Returns the administrator's kubeconfig of the first node on which it is valid.
-///
-/// The address of the nodes' own proxy is of no use elsewhere, so such a cluster gets a context for
-/// each node. The current one is a node whose API server is ready, if there is one.
-///
-/// # Errors
-/// Fails if no reachable node has a usable `admin.conf`, or if all have expired at the Unix time
-/// `now`.
-pub async fn kubeconfig(
-    look: &dyn Look,
-    object: &Value,
-    now: i64,
-) -> Result<AdminKubeconfig, Diagnostic> {
-    let query = Query::File { path: ADMIN_CONF.into(), content: WantContent::Always };
-    let mut problems = Vec::new();
-    let mut has_expired = false;
-    let mut nodes = node_hosts(object);
-    let mut contexts = Vec::new();
-    if api_proxy::is_used_by(object) {
-        nodes = ready_first(look, nodes).await;
-        contexts.clone_from(&nodes);
-    }
-    for NodeHost { name, host, .. } in nodes {
-        let found = match look.ask(&host, vec![query.clone()]).await {
-            Ok(replies) => replies.first().and_then(|reply| kubeconfig_in(reply, &host, &contexts)),
-            Err(error) => {
-                problems.push(error.detail);
-                continue;
-            }
-        };
-        match found {
-            Some(kubeconfig) if kubeconfig.not_after >= now => return Ok(kubeconfig),
-            Some(_) => {
-                has_expired = true;
-                problems.push(format!("{name}: its certificate has expired."));
-            }
-            None => problems.push(format!("{name}: it is missing, or embeds no certificate.")),
-        }
-    }
-    let detail = format!(
-        "No reachable control plane node has a valid {ADMIN_CONF}. No file was written.\n{}",
-        problems.join("\n")
-    );
-    let help = match (has_expired, is_managed(object)) {
-        (true, true) => help!(
-            "Run `{}`, and then this command again.",
-            Quorate::Apply.with(Argument::RenewOnly).scope(Scope::AsWritten)
-        ),
-        (true, false) => {
-            help!("Run `{}` for the command that renews the certificates.", Quorate::Status)
-        }
-        (false, _) => help!("Run `{}`.", Quorate::Plan.scope(Scope::AsWritten)),
-    };
-    Err(Diagnostic::external("Cannot read the kubeconfig", detail).help(help))
-}
-
-async fn ready_first(look: &dyn Look, nodes: Vec<NodeHost>) -> Vec<NodeHost> {
-    let queries = nodes.into_iter().map(async |node| {
-        let replies = look.ask(&node.host, vec![client::readiness(&node.host).query]).await;
-        (!matches!(replies.as_deref(), Ok([Reply::Http { status: 200, .. }])), node)
-    });
-    let mut nodes = join_all(queries).await;
-    nodes.sort_by_key(|(is_down, _)| *is_down);
-    nodes.into_iter().map(|(_, node)| node).collect()
-}
-
-fn kubeconfig_in(reply: &Reply, host: &Host, contexts: &[NodeHost]) -> Option<AdminKubeconfig> {
-    let Reply::File(file) = reply else { return None };
-    let mut config = only_credentials(file.content.as_deref()?)?;
-    let encoded = config["users"][0]["user"]["client-certificate-data"].as_str()?;
-    let not_after = bundle::expiry(str::from_utf8(&BASE64_STANDARD.decode(encoded).ok()?).ok()?)?;
-    use_contexts(&mut config, contexts);
-    Some(AdminKubeconfig {
-        host: host.clone(),
-        text: yaml::document(&config).into(),
-        node_contexts: contexts.iter().map(|node| node.name.clone()).collect(),
-        not_after,
-    })
-}
-
-/// Replaces the context with one for each of the `nodes`, at the address that SSH uses. That may be
-/// in no certificate, but every API server has the name `kubernetes`.
-fn use_contexts(config: &mut Json, nodes: &[NodeHost]) {
-    let Some(current) = nodes.first() else { return };
-    let mut clusters = Vec::new();
-    let mut contexts = Vec::new();
-    for NodeHost { name, host, .. } in nodes {
-        let connection: Json = serde_json::from_str(&host.connection).unwrap_or_default();
-        let address = connection["address"].as_str().unwrap_or(&host.name);
-        let address = if address.contains(':') { format!("[{address}]") } else { address.into() };
-        let mut cluster = config["clusters"][0]["cluster"].clone();
-        cluster["server"] = format!("https://{address}:{API_SERVER_PORT}").into();
-        cluster["tls-server-name"] = "kubernetes".into();
-        clusters.push(json!({ "name": name, "cluster": cluster }));
-        let context = json!({ "cluster": name, "user": config["users"][0]["name"] });
-        contexts.push(json!({ "name": name, "context": context }));
-    }
-    config["clusters"] = clusters.into();
-    config["contexts"] = contexts.into();
-    config["current-context"] = current.name.clone().into();
-}
-
-/// Drops everything that could make kubectl run a command or read a local file.
-fn only_credentials(kubeconfig: &[u8]) -> Option<Json> {
-    let config: Json = quorate_engine::yaml::read(str::from_utf8(kubeconfig).ok()?).ok()?;
-    let pick = |section: &Json, fields: [&str; 2]| -> Option<Json> {
-        fields.into_iter().map(|field| Some((field, section[field].as_str()?))).collect()
-    };
-    let cluster =
-        pick(&config["clusters"][0]["cluster"], ["server", "certificate-authority-data"])?;
-    let user = pick(&config["users"][0]["user"], ["client-certificate-data", "client-key-data"])?;
-    let name = config["clusters"][0]["name"].as_str()?;
-    Some(json!({
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{ "name": name, "cluster": cluster }],
-        "users": [{ "name": name, "user": user }],
-        "contexts": [{ "name": name, "context": { "cluster": name, "user": name } }],
-        "current-context": name,
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn host_cannot_make_kubectl_run_a_command() {
-        let config = "clusters: [{name: k, cluster: {server: s, certificate-authority-data: c}}]
-users: [{user: {client-certificate-data: a, client-key-data: b, exec: {command: evil}, tokenFile: evil}}]";
-        let kept = super::only_credentials(config.as_bytes()).unwrap().to_string();
-        assert!(kept.contains("client-key-data") && !kept.contains("evil"), "{kept}");
-    }
 }

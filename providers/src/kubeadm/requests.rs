@@ -8,6 +8,7 @@ use serde_json::Value as Json;
 
 use super::encryption::installed::KeysRequest;
 use super::encryption::usage::UsageRequest;
+use crate::kubeadm::api::bindings::{BindingsQuery, SetBinding};
 use crate::kubeadm::api::client::ClientCall;
 use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
 use crate::kubeadm::api::dry_run::DryRun;
@@ -48,6 +49,8 @@ impl ApiServerCall {
             Ok(request.answer(caller).await)
         } else if let Some(request) = self.of_kind::<ObjectsQuery>() {
             Box::pin(request.answer(caller)).await
+        } else if let Some(request) = self.of_kind::<BindingsQuery>() {
+            Box::pin(request.answer(caller)).await
         } else if let Some(request) = self.of_kind::<DryRun>() {
             Box::pin(request.answer(caller)).await
         } else if let Some(request) = self.of_kind::<NetworkQuery>() {
@@ -64,6 +67,8 @@ impl ApiServerCall {
         } else if let Some(edit) = self.of_kind::<ManifestEdit>() {
             edit.run(caller).await
         } else if let Some(request) = self.of_kind::<ApplyObject>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<SetBinding>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<SpreadDns>() {
             Box::pin(request.run(caller)).await

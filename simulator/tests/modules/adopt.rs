@@ -35,9 +35,10 @@ const IDS: [(&str, &str); 14] = [
 ];
 
 /// The types that the tests of all other types do not import. Some need no import.
-const NOT_IMPORTED: [&str; 6] = [
+const NOT_IMPORTED: [&str; 7] = [
     "container_runtime",
     "kubernetes_manifest",
+    "kubernetes_user",
     "pki_ca",
     "etcd_cluster",
     "kubeadm_cluster",

@@ -89,6 +89,12 @@ pub(crate) fn hcl(revision: u32) -> String {
           nodes    = {{ cp = data.host.fake }}
           manifest = "{{apiVersion: v1, kind: Namespace, metadata: {{name: a{revision}}}}}"
         }}
+        resource "kubernetes_user" "ada" {{
+          name         = "ada"
+          cluster_role = {revision} == 1 ? "view" : "edit"
+          nodes        = {{ cp = data.host.fake }}
+          depends_on   = [kubeadm_cluster.this]
+        }}
         resource "host_kernel" "k" {{
           host    = data.host.fake
           modules = ["overlay"]

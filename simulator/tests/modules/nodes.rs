@@ -8,8 +8,8 @@ use quorate_engine::world::{Query, Requirement, WantContent};
 use quorate_operations::health::checks::Severity;
 use quorate_operations::health::report::{Report, Request, report};
 use quorate_operations::registry;
+use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::status::Kubernetes;
-use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_simulator::{API_SERVER, fake_hosts};
 use quorate_transport::fake::{Fake, HostFault};
 
@@ -274,18 +274,6 @@ async fn status_says_why_a_node_is_not_ready_or_not_checked() {
     for cause in ["apiserver-etcd-client.crt is missing", "infra2: no route to host"] {
         assert!(unchecked.contains(cause), "{unchecked}");
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn expired_kubeconfig_is_never_handed_out() {
-    let (bench, hosts) = created().await;
-    let object = bench.lock().state().values_of(CLUSTER, &registry()).remove(0);
-    let kubeconfig = async || recovery::kubeconfig(&*bench.hosts, &object, NOW).await;
-    expire_in(&hosts[1], ADMIN_CONF, -1);
-    assert_eq!(kubeconfig().await.ok().unwrap().not_after, NOW + 300 * DAY);
-    expire_in(&hosts[2], ADMIN_CONF, -1);
-    let error = kubeconfig().await.err().unwrap();
-    assert!(error.detail.contains("cp1: its certificate has expired"), "{error:?}");
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,5 +1,6 @@
 //! Requests to the API server of a node.
 
+pub mod bindings;
 pub(crate) mod client;
 pub mod drain;
 pub(crate) mod dry_run;

@@ -93,12 +93,12 @@ impl ObjectsQuery {
     }
 }
 
-async fn with_credentials(caller: &Caller) -> Result<Caller, WorldError> {
+pub(super) async fn with_credentials(caller: &Caller) -> Result<Caller, WorldError> {
     caller.with_files(&[MANIFEST.to_owned(), ADMIN_CONF.to_owned()]).await
 }
 
 /// Returns `None` if the API has nothing at that path.
-async fn read(caller: &Caller, path: String) -> Result<Option<Json>, String> {
+pub(super) async fn read(caller: &Caller, path: String) -> Result<Option<Json>, String> {
     match get_own(caller, path).await.map_err(|error| error.detail)? {
         Reply::Http { status: 404, .. } => Ok(None),
         reply => object_in(&reply).map(Some).ok_or_else(|| why_unusable(&reply)),

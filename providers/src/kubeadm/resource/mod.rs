@@ -1,5 +1,5 @@
-//! The resource types `kubeadm_cluster`, `kubeadm_join`, `kubeadm_node` and
-//! `kubeadm_external_etcd`.
+//! The resource types `kubeadm_cluster`, `kubeadm_join`, `kubeadm_node`, `kubeadm_external_etcd`,
+//! `kubernetes_manifest` and `kubernetes_user`.
 
 pub mod cluster;
 pub(crate) mod external_etcd;
@@ -7,3 +7,4 @@ pub mod join;
 pub mod manifest;
 pub(crate) mod node_config;
 pub mod readiness;
+pub mod user;

@@ -4,10 +4,10 @@
 
 use quorate_engine::provider::machines::{ObjectChange, PlannedChanges, Prerequisite};
 
-use super::kind;
+use super::{is_in_api, kind};
 use crate::builtin_block::BuiltinBlock;
 use crate::kubeadm::commands::node::sets_up_node;
-use crate::kubeadm::resource::{cluster, manifest};
+use crate::kubeadm::resource::cluster;
 
 /// Makes each new snapshot job wait for the nodes and the manifests, if the plan creates a cluster.
 ///
@@ -34,7 +34,7 @@ fn creates_cluster(object: &ObjectChange<'_>) -> bool {
 }
 
 fn is_of_kubernetes(object: &ObjectChange<'_>) -> bool {
-    kind(object).starts_with("kubeadm_") || kind(object) == manifest::KIND
+    kind(object).starts_with("kubeadm_") || is_in_api(object)
 }
 
 fn is_new_snapshot_job(object: &ObjectChange<'_>) -> bool {

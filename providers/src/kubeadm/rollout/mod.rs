@@ -18,6 +18,7 @@ mod soak;
 pub mod survey;
 pub mod turns;
 mod upgrade;
+mod users;
 mod workers;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,7 @@ use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
-use crate::kubeadm::resource::{manifest, node_config};
+use crate::kubeadm::resource::{manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 use crate::kubeadm::turn::order::Precedence;
@@ -98,6 +99,7 @@ impl Machines for RollingMachines {
                     planner.register_again(object);
                     planner.remove_node(object);
                 }
+                user::KIND => planner.change_user(object),
                 _ => {}
             }
         }
@@ -233,7 +235,7 @@ impl<'a> RolloutPlanner<'a> {
             cluster: rollout.cluster.clone(),
             selected: BTreeSet::new(),
             expects_restarts: plan.is_part_of_restore
-                || plan.objects.iter().any(|it| it.is_unfinished && kind(it) != manifest::KIND),
+                || plan.objects.iter().any(|it| it.is_unfinished && !is_in_api(it)),
             secret_files: Vec::new(),
             reads_addons: false,
         };
@@ -302,6 +304,11 @@ impl<'a> RolloutPlanner<'a> {
 
 fn is_on(object: &Value, host: &Host) -> bool {
     Host::of_object(object).is_some_and(|own| own.address() == host.address())
+}
+
+/// Returns true for an object that exists only in the API, and so restarts nothing.
+fn is_in_api(object: &ObjectChange<'_>) -> bool {
+    [manifest::KIND, user::KIND].contains(&kind(object))
 }
 
 fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {

@@ -14,4 +14,5 @@ pub(crate) mod paths;
 pub mod pod_network;
 pub mod pod_ranges;
 pub(crate) mod registration;
+pub mod user_name;
 pub(crate) mod version;

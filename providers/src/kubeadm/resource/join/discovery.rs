@@ -82,7 +82,7 @@ impl DiscoveryFile {
 
 /// kubeadm gives an endpoint without a port that of the API servers.
 /// (kubeadm, cmd/kubeadm/app/util/endpoint.go: `GetControlPlaneEndpoint`)
-fn server_url(endpoint: &str) -> String {
+pub(crate) fn server_url(endpoint: &str) -> String {
     if endpoint.parse::<std::net::Ipv6Addr>().is_ok() {
         format!("https://[{endpoint}]:6443")
     } else if endpoint.contains(':') {

@@ -25,6 +25,7 @@ use quorate_engine::world::{Ask, Content, Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
 
 use self::discovery::DiscoveryFile;
+pub(crate) use self::discovery::server_url;
 use self::registered::Registered;
 use self::rejoin::Rejoin;
 use super::cluster::{self, Captured, ControlPlaneAttrs};

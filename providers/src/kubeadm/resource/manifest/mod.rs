@@ -284,7 +284,7 @@ fn has_same_lines(old: &Value, new: &Value) -> bool {
     old.as_str().zip(new.as_str()).is_some_and(|(old, new)| old.lines().eq(new.lines()))
 }
 
-fn real_hosts(hosts: Option<BTreeMap<String, ManagedHost>>) -> BTreeMap<String, Host> {
+pub(super) fn real_hosts(hosts: Option<BTreeMap<String, ManagedHost>>) -> BTreeMap<String, Host> {
     let real = hosts.into_iter().flatten().filter(|(_, host)| runs_kubernetes(host));
     real.map(|(name, host)| (name, host.into_host())).collect()
 }
