@@ -16,6 +16,7 @@ mod start_obstacles;
 mod steps;
 mod survivors;
 mod switch;
+mod users;
 
 use std::collections::BTreeSet;
 

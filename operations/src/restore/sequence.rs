@@ -4,6 +4,7 @@
 //! 2. Install that member's files and build its data, while the cluster still serves.
 //! 3. Switch to that member ([`super::switch`]). An interrupted switch resumes from its record.
 //! 4. Make an ordinary plan, and apply it. That also rebuilds a lost Kubernetes control plane.
+//! 5. Give the users of Kubernetes the access that the state has ([`super::users`]).
 //!
 //! Talos and OpenShift restore one member too. The snapshot is uploaded once, and the planner only
 //! has to start one member. The cost is a single copy of the data until the first join. Restoring
@@ -152,7 +153,7 @@ impl<O: Operator> Restoring<'_, O> {
         {
             self.rejoin(record, found).await?;
             self.operator.restored(id)?;
-            return self.join().await.map(Some);
+            return self.finish().await.map(Some);
         }
         let has_quorum = !found.members.serving().is_empty();
         let restored = if let Some(snapshot) = self.request.snapshot.clone() {
@@ -172,7 +173,15 @@ impl<O: Operator> Restoring<'_, O> {
             return Err(preflight::recovery_refused(&found.members).into());
         };
         self.operator.restored(&restored)?;
-        self.join().await.map(Some)
+        self.finish().await.map(Some)
+    }
+
+    /// Does what remains once the cluster serves. A failed join must not leave a revoked user with
+    /// access, because the API servers already serve the restored data.
+    async fn finish(&mut self) -> Result<Outcome, O::Error> {
+        let joined = self.join().await;
+        Box::pin(self.restore_users()).await;
+        joined
     }
 
     /// Returns the record of the cluster, if its current data serves and is to stay.
