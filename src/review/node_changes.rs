@@ -45,6 +45,7 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let changes = notes(&objects).into_iter().chain(membership(&objects)).map(|(_, line)| line);
     let turns = plan.disruptions.iter().filter(|turn| turn.cluster.is_some());
     let lines = changes.chain(turns.map(Disruption::description));
+    let lines = lines.chain(super::access::restored_users(plan));
     lines.map(|line| format!("Kubernetes: {line}")).collect()
 }
 
@@ -73,6 +74,7 @@ pub fn changes(
     changes.extend(etcd_certificates(objects));
     changes.extend(dropped_manifests(objects));
     changes.extend(firewall);
+    changes.extend(super::access::changed_users(objects));
 
     // Without these lines, a plan that changes only undescribed objects would look empty.
     if changes.is_empty() {

@@ -16,6 +16,7 @@ use quorate_providers::etcd::EtcdRelease;
 use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::manifest;
+use quorate_providers::kubeadm::resource::user::{self, User};
 use serde::Serialize;
 
 use super::access::{Access, AccessKind, is_routine};
@@ -262,8 +263,22 @@ impl Review<'_> {
         }
     }
 
+    fn user(&mut self, object: &PlannedObject) {
+        let [old, new] = [previous(object), object.change.after()].map(|side| User::of(side?));
+        let is_revoked = old.is_some() && new.is_none();
+        if is_revoked {
+            let how = "A revoked kubeconfig never works again: its user needs a new one";
+            self.verdicts.manual.push(how.into());
+        } else {
+            self.verdicts.has_proven_change |= old != new || old.is_none();
+        }
+    }
+
     fn settings(&mut self, comparison: &Comparison<'_>) {
         let object = comparison.object;
+        if comparison.kind() == user::KIND {
+            return self.user(object);
+        }
         if comparison.kind() == manifest::KIND {
             let declared = |side: Option<&Value>| side?.attr("manifest").cloned();
             if declared(previous(object)) != declared(comparison.after()) {

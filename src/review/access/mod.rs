@@ -16,6 +16,7 @@ mod routine;
 mod sentences;
 mod state_values;
 mod unexplained;
+mod users;
 
 use std::collections::BTreeSet;
 
@@ -30,6 +31,7 @@ use super::{cluster_name, grouped, recipients};
 
 pub use initial::is_flannel_of_init;
 pub use routine::is_routine;
+pub use users::{changed_users, restored_users};
 
 /// The direction of a change of access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -79,6 +81,8 @@ pub enum AccessKind {
     Host,
     /// A setting of Kubernetes that is not known to be routine.
     Kubernetes,
+    /// A user of Kubernetes, with their role and their kubeconfigs.
+    User,
     /// A host gets other bytes, and no setting says why.
     Unexplained,
 }
@@ -197,6 +201,9 @@ fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
         return Vec::new();
     }
     if let Some(lines) = manifests::access(comparison) {
+        return lines;
+    }
+    if let Some(lines) = users::access(comparison.object) {
         return lines;
     }
     if let Some(whole) = resources::access(comparison) {

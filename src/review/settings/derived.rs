@@ -94,6 +94,8 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         ("systemd_service" | "container_runtime", "restart_on" | "reload_on") => true,
         // `access::resources` names each object that a step applies.
         ("kubernetes_manifest", _) => true,
+        // `access::users` describes each user as a whole.
+        ("kubernetes_user", _) => true,
         ("container_runtime", "containerd" | "runc" | "cni_plugins") => {
             follows_from_version(comparison, setting)
         }
