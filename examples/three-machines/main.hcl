@@ -34,6 +34,7 @@ module "kubernetes" {
   node_registration  = { nodes = { taints = [] } } # the nodes take pods
   kubernetes_version = "1.37.3"
   encryption_keys    = ["key1"]
+  users              = { ada = "cluster-admin" }
   manifests          = { cni = local.flannel } # in cni.hcl
   vxlan_firewall     = true
 

@@ -142,7 +142,8 @@ pub fn write(
         context.ui.line(format_args!("{created}."))?;
     } else {
         let subnets = kubernetes.choose_subnets(members, &routes)?;
-        let layout = Layout { members, etcd, runner, kubernetes, subnets, preparation };
+        let login = context.environment.login();
+        let layout = Layout { members, etcd, runner, kubernetes, subnets, preparation, login };
         write_layout(context, &layout, &created)?;
     }
     for note in SshHosts::among(members.iter().chain(kubernetes.machines())).notes() {

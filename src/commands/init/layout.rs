@@ -8,6 +8,7 @@ use quorate_providers::downloads::DEFAULT_VERSION;
 use quorate_providers::kube_formats::release::V1BETA4;
 use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::kubeadm::checks::subnets::Subnets;
+use quorate_providers::kubeadm::spec::user_name;
 use quorate_providers::modules::Runner;
 
 use super::configuration::{
@@ -41,6 +42,8 @@ pub struct Layout<'a> {
     pub kubernetes: &'a KubernetesArgs,
     pub subnets: Subnets,
     pub preparation: Preparation,
+    /// The operator's login name, which becomes the first user of Kubernetes.
+    pub login: String,
 }
 
 impl Layout<'_> {
@@ -129,6 +132,7 @@ impl Layout<'_> {
         lines.push(string("kubernetes_version", self.kubernetes.version()));
         lines.extend(kubernetes_mirror.iter().map(|mirror| string("kubernetes_mirror", mirror)));
         lines.push(r#"encryption_keys = ["key1"]"#.to_owned());
+        lines.push(administrator(&self.login));
         lines.extend(PodNetwork::of(self.kubernetes).inputs());
         lines.push(self.settings());
         block(r#"module "kubernetes""#, &lines)
@@ -169,6 +173,15 @@ impl Layout<'_> {
 pub fn formatted(text: String) -> String {
     // `init` loads the file next, and would report a syntax error with its line.
     syntax::format(&text, Sources::default().add(CONFIGURATION, text.as_str())).unwrap_or(text)
+}
+
+/// Returns the input `users`, with the one user that a login name stands for.
+fn administrator(login: &str) -> String {
+    let name = user_name::of_login(login);
+    let is_word = name.bytes().all(|byte| byte.is_ascii_alphabetic());
+    let is_keyword = ["for", "null", "true", "false"].contains(&name.as_str());
+    let key = if is_word && !is_keyword { name } else { literal(&name) };
+    format!(r#"users = {{ {key} = "cluster-admin" }}"#)
 }
 
 fn block(header: &str, lines: &[String]) -> String {
@@ -213,6 +226,10 @@ mod tests {
 
     /// Returns the `main.hcl` for these arguments of `init`, or the summary of the error.
     fn written(arguments: &str) -> Result<String, &'static str> {
+        written_by("ada", arguments)
+    }
+
+    fn written_by(login: &str, arguments: &str) -> Result<String, &'static str> {
         let arguments = format!(" {arguments}").replace(" -", " --");
         let command = ["init"].into_iter().chain(arguments.split_whitespace());
         let args = Init::parse_from(command).args;
@@ -220,8 +237,8 @@ mod tests {
         check_machines(members, kubernetes).map_err(|error| error.summary)?;
         let subnets = kubernetes.choose_subnets(members, &[]).unwrap();
         let preparation = Preparation::of(&[], None);
-        let layout =
-            Layout { members, etcd, runner: Runner::Systemd, kubernetes, subnets, preparation };
+        let (runner, login) = (Runner::Systemd, login.to_owned());
+        let layout = Layout { members, etcd, runner, kubernetes, subnets, preparation, login };
         let text = layout.configuration();
         let cni = PodNetwork::of(kubernetes).file(None).unwrap_or_default();
         let files = [(CONFIGURATION, &*text), (HARDENING_FILE, HARDENING), (CNI_FILE, &*cni)];
@@ -235,6 +252,22 @@ mod tests {
         let arguments = readme.lines().find_map(|line| line.strip_prefix("quorate init ")).unwrap();
         let text = written(arguments).unwrap();
         assert_eq!(text, include_str!("../../../examples/three-machines/main.hcl"));
+    }
+
+    #[test]
+    fn any_login_name_becomes_a_valid_user() {
+        for (login, key) in [
+            ("root", "root"),
+            ("for", r#""for""#),
+            ("null", r#""null""#),
+            ("007", r#""007""#),
+            ("ada.l@example.org", r#""ada.l@example.org""#),
+            (r#"CORP\a "${x}""#, r#""CORP-a----x--""#),
+            ("", "admin"),
+        ] {
+            let text = written_by(login, "-node a=10.0.0.6").unwrap();
+            assert!(text.contains(&format!(r#"= {{ {key} = "cluster-admin" }}"#)), "{text}");
+        }
     }
 
     #[test]
