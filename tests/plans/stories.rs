@@ -6,7 +6,7 @@ use std::path::Path;
 use quorate::review::Detail;
 use quorate::view::notice::Origin;
 use quorate::view::{ViewOptions, html, markdown, plan};
-use quorate_engine::scope::Goal;
+use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_transport::fake::HostFault;
 use regex::{Captures, Regex};
 
@@ -238,6 +238,40 @@ async fn access_says_who_can_send_packets_to_pods() {
             }
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn users_who_gain_or_lose_access_are_named() {
+    const ADA: &str = r#"ada = "cluster-admin""#;
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let has = |text: String, lines: &[&str]| {
+        assert!(text.contains("Change the users of Kubernetes"), "{text}");
+        assert!(lines.iter().all(|line| text.contains(line)), "{lines:?}: {text}");
+    };
+    let revoked = "- All existing kubeconfigs of ada stop working";
+    has(
+        summary(&cluster, &[(ADA, r#"ada = "view""#)]).await,
+        &["~ ada has the ClusterRole view instead of cluster-admin"],
+    );
+    has(
+        summary(&cluster, &[(ADA, r#"bob = "edit""#)]).await,
+        &["+ bob gets the ClusterRole edit", revoked, "never works again"],
+    );
+    let ada = r#"module.kubernetes.kubernetes_user.this["ada"]"#.parse().unwrap();
+    let replacing = PlanOptions { replace: [ada].into(), ..PlanOptions::default() };
+    has(
+        cluster.plan(&hcl(&[]), replacing, NOW).await,
+        &["+ New kubeconfigs of ada have the ClusterRole cluster-admin", revoked],
+    );
+
+    cluster.simulation.objects(|objects| {
+        let binding = objects.bindings.remove("ada").unwrap();
+        objects.bindings.insert("eve".to_owned(), binding);
+    });
+    has(
+        summary(&cluster, &[]).await,
+        &["+ ada gets the ClusterRole cluster-admin back", "- All existing kubeconfigs of eve"],
+    );
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@
 //! substituted. Hidden test code would make the pages hard to edit, and readers could not correct
 //! pages that are generated from tests.
 
+mod access_kubernetes;
 mod adopted_kubernetes;
 mod adoption;
 mod backups;

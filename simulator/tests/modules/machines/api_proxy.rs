@@ -1,8 +1,8 @@
 //! The README's cluster, whose nodes reach the API servers through a proxy of their own.
 
 use quorate_engine::scope::PlanOptions;
+use quorate_providers::kubeadm::credentials::Holder;
 use quorate_providers::kubeadm::spec::api_proxy::UNIT;
-use quorate_providers::kubeadm::{CLUSTER, recovery};
 use quorate_transport::fake::HostFault;
 use serde_json::Value as Json;
 
@@ -11,7 +11,7 @@ use super::{Cluster, NONE, assert_fails};
 use crate::control_plane::read;
 use crate::new_machines::set_distribution;
 use crate::nodes::{finding, status};
-use crate::{NOW, registry_with_builtins, text};
+use crate::text;
 
 /// Returns a cluster with these nodes, whose only member is cp5, and whose worker is cp4.
 pub(super) fn with_nodes(names: &[&str]) -> String {
@@ -108,9 +108,7 @@ async fn plan_with_other_api_servers_names_the_workers_that_quorate_has_not_join
 async fn kubeconfig_has_a_context_for_each_node_and_starts_with_one_that_answers() {
     let cluster = Cluster::shared().await;
     cluster.host("cp0").fault(0, HostFault::Unreachable);
-    let object =
-        cluster.bench.lock().state().values_of(CLUSTER, &registry_with_builtins()).remove(0);
-    let saved = recovery::kubeconfig(&*cluster.bench.hosts, &object, NOW).await.unwrap();
+    let saved = cluster.kubeconfig(Holder::Administrator("ada".to_owned())).await.unwrap();
     assert_eq!(saved.node_contexts, ["cp1", "cp2", "cp0"]);
     let config: Json = serde_saphyr::from_str(&saved.text).unwrap();
     assert_eq!(config["current-context"], "cp1");

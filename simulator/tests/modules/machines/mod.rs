@@ -17,6 +17,7 @@ mod soak;
 mod stacked;
 mod untrusted;
 mod upgrades;
+mod users;
 mod vxlan_firewall;
 
 use std::sync::Arc;

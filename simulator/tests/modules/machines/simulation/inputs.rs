@@ -15,7 +15,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 19] = [
+const CONTROL_PLANE: [Input; 21] = [
     [
         "etcd",
         "module.etcd",
@@ -55,6 +55,7 @@ const CONTROL_PLANE: [Input; 19] = [
         r#"merge(local.files, { "/etc/kubernetes/audit/policy.yaml" = "rules: []" })"#,
     ],
     ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
+    ["users", r#"{ ada = "cluster-admin" }"#, r#"{ ada = "view", bob = "edit" }"#],
     ["vxlan_firewall", "true", "false"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     [
