@@ -196,7 +196,7 @@ fn describe(
     let text: Help = match user {
         Some((addr, User { name, role, .. })) => help!(
             "Wrote {path} for {name}, who has the ClusterRole {role}. It expires in {lifetime}.\n\
-             If it leaks, run: {}",
+             If it leaks, run:\n  {}",
             Quorate::Apply.with(Argument::Replace(addr.to_string())).scope(Scope::AsWritten)
         ),
         None => help!(
