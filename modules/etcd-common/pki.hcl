@@ -40,15 +40,17 @@ locals {
 
 # etcd rejects every connection while this file is missing, so the members depend on it.
 resource "pki_crl" "this" {
-  for_each = { for name, address in var.members : name => address if local.revoked_serials != null }
+  for_each = { for name, address in var.members : name => address if local.has_crl }
 
-  host            = local.hosts[each.key]
-  path            = local.crl_file
-  revoked_serials = var.revoked_serials
+  host              = local.hosts[each.key]
+  path              = local.crl_file
+  revoked_serials   = var.revoked_serials
+  revoke_on_removal = var.revoke_on_removal ? true : null
 }
 
 locals {
   revoked_serials = length(var.revoked_serials) == 0 ? null : sort(var.revoked_serials)
+  has_crl         = var.revoke_on_removal || local.revoked_serials != null
   crl_file        = "${dirname(local.ca_file)}/revoked.crl"
-  crl_flags       = { for flag in ["client-crl-file", "peer-crl-file"] : flag => local.crl_file if local.revoked_serials != null }
+  crl_flags       = { for flag in ["client-crl-file", "peer-crl-file"] : flag => local.crl_file if local.has_crl }
 }

@@ -8,7 +8,7 @@ use quorate_engine::provider::Registry;
 
 use crate::downloads::{Product, ReleaseData};
 use crate::etcd::spec::lint;
-use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, safeguards};
+use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, revocations, safeguards};
 use crate::kubeadm::{
     KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
     KubernetesUser, RollingMachines,
@@ -50,6 +50,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubernetesUser))
         .machines(Arc::new(RollingMachines))
         .conditions(waits::CONDITIONS)
+        .revoker(revocations)
         .verifier(verify, safeguards);
     registry
 }

@@ -188,6 +188,7 @@ impl<'a> PlanCase<'a> {
             is_part_of_restore: false,
             removed_cas: &[],
             recorded_keys: &[],
+            revoked: None,
             prior: self.prior,
             found: self.found,
             config: self.config,

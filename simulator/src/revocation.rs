@@ -67,6 +67,16 @@ impl Simulation {
         hosts
     }
 
+    /// Returns the serial numbers that the running members reject, if all of their listeners have
+    /// the same list.
+    pub fn revoked_everywhere(&self) -> Option<BTreeSet<String>> {
+        let inner = self.inner();
+        let mut lists = inner.processes.values().flat_map(|process| process.tls.revocations());
+        let first = lists.next()?;
+        let Revocations::Listed(serials) = first else { return None };
+        lists.all(|list| list == first).then(|| serials.iter().map(Serial::to_string).collect())
+    }
+
     /// Returns true if both listeners of every running member reject exactly these serial numbers.
     pub fn revokes_exactly(&self, serials: &BTreeSet<String>) -> bool {
         let expected = match serials.is_empty() {

@@ -28,7 +28,9 @@ use quorate_engine::value::{Text, Value};
 use quorate_operations::restore;
 use quorate_providers::downloads::{Product, ReleaseData, ReleaseStore};
 use quorate_providers::modules::builtin_modules;
-use quorate_providers::pki::{PkiCertificate, Signers, dropped_serials, unknown_serials};
+use quorate_providers::pki::{
+    PkiCertificate, Signers, dropped_removals, dropped_serials, unknown_serials,
+};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::login::Login;
@@ -173,6 +175,7 @@ pub fn checkout(environment: &Environment) -> Option<Inputs> {
 pub fn warn_about_plan(plan: &Plan, state: &State, diagnostics: &mut Diagnostics) {
     diagnostics.extend_with(unknown_serials(plan, state));
     diagnostics.extend_with(dropped_serials(plan));
+    diagnostics.extend_with(dropped_removals(plan));
 }
 
 /// The maximum number of unfinished objects to list. The rest are counted.

@@ -20,6 +20,7 @@ mod prepare;
 mod record_result;
 mod replacement;
 mod revalidate;
+mod revocations;
 mod safeguards;
 mod step_runner;
 mod stored;
@@ -191,7 +192,9 @@ pub async fn apply(
     coordinator.move_objects();
     coordinator.record_lost_hosts(lost_hosts);
     coordinator.record_declared_nodes();
+    coordinator.record_revocations();
     coordinator.drive().await;
+    coordinator.update_revocation_lists().await;
     // The check records member IDs and revisions, which `finish` saves with everything else.
     coordinator.check_health().await;
     coordinator.finish();

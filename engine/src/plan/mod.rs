@@ -19,6 +19,7 @@ use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::{Diagnostic, ErrorKind};
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
 use crate::provider::machines::{Disruption, PostponedUpgrade};
+use crate::provider::revocations::Revocations;
 use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
 use crate::scope::{Extent, PlanOptions};
@@ -447,6 +448,9 @@ pub struct Plan {
     pub previously_reviewed: BTreeMap<InstanceAddr, BTreeMap<Text, serde_json::Value>>,
     /// The steps around all changes.
     pub safeguards: crate::provider::scheduled_plan::Safeguards,
+    /// The certificates that the plan revokes after its last job.
+    #[serde(default, skip_serializing_if = "Revocations::is_empty")]
+    pub revocations: Revocations,
     /// True if the state is on a server. The operator's computer then keeps no backups.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_remote_state: bool,
@@ -532,7 +536,12 @@ impl Plan {
     /// Returns the hosts on which the plan has steps.
     pub fn changed_hosts(&self) -> BTreeSet<&Host> {
         let steps = self.objects.iter().flat_map(|object| object.change.steps());
-        steps.filter_map(|step| step.host.as_ref()).collect()
+        steps.chain(self.revocations.steps()).filter_map(|step| step.host.as_ref()).collect()
+    }
+
+    /// Returns the steps that follow the last job.
+    pub fn final_steps(&self) -> Vec<Step> {
+        self.revocations.steps().chain(&self.safeguards.after).cloned().collect()
     }
 
     /// Counts the changes like Terraform: a replacement counts as one to add and one to destroy.

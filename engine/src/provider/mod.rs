@@ -15,13 +15,14 @@ pub mod host_checks;
 pub mod machines;
 mod membership;
 mod registry;
+pub mod revocations;
 pub(crate) mod scheduled_plan;
 pub mod schema;
 mod secret_digest;
 pub(crate) mod sensitive;
 pub mod terraform_data;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Range, RangeInclusive};
 
 use serde::{Deserialize, Serialize};
@@ -90,6 +91,9 @@ pub struct PlanRequest<'a> {
     /// [spans hosts](Resource::spans_hosts). They tell what another instance owns in a cluster from
     /// what none does.
     pub recorded_keys: &'a [Key],
+    /// The serial numbers of the [revocations](revocations::Revocation) that are in effect for the
+    /// object's module, if it has any.
+    pub revoked: Option<&'a BTreeSet<String>>,
     /// The configuration as written. It includes values that the schema does not keep, such as
     /// facts of a host.
     pub config: &'a Value,
@@ -496,7 +500,8 @@ pub trait Resource: Send + Sync {
     ///
     /// The engine records those of an imported, a realized and a finished object. No step runs
     /// until those from [`Resource::realize`] are durable, so a type that signs a certificate, or
-    /// has one signed, must put it into [`Realized::after`] and return it here.
+    /// has one signed, must put it into [`Realized::after`] and return it here. Its
+    /// attribute [`revocations::SERIAL`] keeps the current certificate from being revoked.
     fn certificates(&self, _addr: &InstanceAddr, _object: &Value) -> Vec<IssuedCertificate> {
         Vec::new()
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::host_checks::{Checks, StoredObjects};
 use super::machines::{Machines, Worker};
 use super::membership::Membership;
+use super::revocations::Revoker;
 use super::scheduled_plan::{Safeguarder, Verifier};
 use super::schema::Schema;
 use super::{Conditions, DataSource, Refusal, Resource};
@@ -18,6 +19,7 @@ use crate::world::Ask;
 #[derive(Clone, Default)]
 pub struct Registry {
     pub(crate) verifier: Option<(Verifier, Safeguarder)>,
+    pub(crate) revoker: Option<Revoker>,
     pub(crate) checks: Option<Arc<dyn Checks>>,
     pub(crate) machines: Option<Arc<dyn Machines>>,
     pub(crate) conditions: Conditions,
@@ -46,6 +48,12 @@ impl Registry {
     /// Sets the check that every finished plan must pass, and the source of its safeguards.
     pub fn verifier(&mut self, verifier: Verifier, safeguarder: Safeguarder) -> &mut Self {
         self.verifier = Some((verifier, safeguarder));
+        self
+    }
+
+    /// Sets the function that finds the certificates which a plan revokes.
+    pub fn revoker(&mut self, revoker: Revoker) -> &mut Self {
+        self.revoker = Some(revoker);
         self
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::machines::Disruption;
+use super::revocations::Revocations;
 use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::diag::Diagnostic;
 use crate::quorum::{MemberChange, ObservedCluster};
@@ -68,6 +69,8 @@ pub struct ScheduledPlan<'a> {
     pub disruptions: &'a [Disruption],
     /// See [`super::machines::PlannedChanges::survey`].
     pub survey: Option<&'a serde_json::Value>,
+    /// What the plan revokes after its last job.
+    pub revocations: Revocations,
     /// See [`super::PlanRequest::is_part_of_restore`].
     pub is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.

@@ -77,6 +77,7 @@ impl State {
         self.history.splice(0..0, previous.history.iter().cloned());
         self.inherit_known_backups(previous);
         self.certificates.extend(previous.certificates.iter().cloned());
+        self.revocations.extend(previous.revocations.iter().cloned());
         self.inherit_forgotten_cas(previous);
     }
 }

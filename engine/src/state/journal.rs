@@ -18,6 +18,7 @@ use super::file_format::VERSION;
 use super::{KnownBackup, LostHost, RunRecord, StepProgress, Stored, StoredOutput};
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::digest::hex;
+use crate::provider::revocations::Revocation;
 use crate::provider::{IssuedCertificate, RemovedCa};
 use crate::quorum::ClusterId;
 use crate::quorum::lineage::ClusterRecord;
@@ -32,6 +33,8 @@ pub enum Entry {
     Run(Box<RunRecord>),
     /// A certificate was imported, or is about to be handed out.
     Issued(IssuedCertificate),
+    /// The certificates of a machine are about to leave the state.
+    Revoked(Revocation),
     /// A CA is about to leave the state.
     #[serde(rename = "ca_removed")]
     CaRemoved(RemovedCa),

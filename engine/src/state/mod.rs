@@ -35,6 +35,7 @@ mod removed_cas;
 mod removed_nodes;
 mod replay;
 mod reseal;
+mod revocations;
 mod schema_versions;
 mod signing;
 mod store;
@@ -48,6 +49,7 @@ use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::digest::sha256_hex;
 use crate::provider::host_checks::ClusterObject;
 use crate::provider::machines::Worker;
+use crate::provider::revocations::Revocation;
 use crate::provider::schema::Schema;
 use crate::provider::sensitive::is_derived;
 use crate::provider::{IssuedCertificate, Registry, RemovedCa, Seen as Observation};
@@ -124,6 +126,9 @@ pub struct State {
     /// Every certificate that was issued or imported.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub certificates: BTreeSet<IssuedCertificate>,
+    /// The certificates that removed machines have had.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub revocations: BTreeSet<Revocation>,
     /// The CAs that applies have removed, without their keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed_cas: Vec<RemovedCa>,
@@ -403,6 +408,7 @@ impl State {
                 self.history.push((**run).clone());
             }
             Entry::Issued(certificate) => drop(self.certificates.insert(certificate.clone())),
+            Entry::Revoked(revocation) => drop(self.revocations.insert(revocation.clone())),
             Entry::CaRemoved(ca) => self.add_removed_ca(ca),
             Entry::NodeRemoved { addr, time } => {
                 self.removed_nodes.insert(addr.clone(), *time);
@@ -446,6 +452,8 @@ impl State {
                 if let Some(object) = self.objects.remove(from) {
                     self.objects.insert(to.clone(), object);
                 }
+                self.move_certificates(&[(from, to)].into());
+                self.move_revocations(from, to);
                 self.move_removed_cas(from, to);
                 self.move_removed_nodes(from, to);
             }

@@ -63,6 +63,7 @@ fn is_folded(replay: &Replay, state: &State) -> bool {
             | Entry::Maintenance { .. }
             | Entry::BackupKnown(_)
             | Entry::Cluster(_)
+            | Entry::Revoked(_)
             | Entry::ClusterGone { .. } => {}
         }
     }
@@ -142,6 +143,7 @@ fn affected_names(entries: &[Entry]) -> String {
         | Entry::CaRemoved(_)
         | Entry::NodeRemoved { .. }
         | Entry::CaForgotten { .. }
+        | Entry::Revoked(_)
         | Entry::Issued(_) => None,
     });
     let names: BTreeSet<String> = names.collect();

@@ -113,7 +113,8 @@ pub fn issue(
 }
 
 /// Returns a function that describes the certificate with a serial number. A member rejects it once
-/// its host has the list, and it has restarted.
+/// its host has the list, and it has restarted for a change of `revoked_serials`, or to read the
+/// list at all.
 pub fn certificate_status(state: &State, registry: &Registry) -> impl Fn(&str) -> String + use<> {
     let installed = state.values_of("pki_certificate", registry);
     let lists = state.values_of("pki_crl", registry);
@@ -125,7 +126,16 @@ pub fn certificate_status(state: &State, registry: &Registry) -> impl Fn(&str) -
         };
         let rejects = |member: &&ClusterObject| {
             let is_on_host = |list: &Value| attrs::same(list, &member.attrs, &["host"]);
-            revokes(&member.attrs) && lists.iter().any(|list| revokes(list) && is_on_host(list))
+            let is_of_removed_machine = |list: &Value| {
+                parsed.as_ref().is_some_and(|serial| pki::removed_serials(list).contains(serial))
+            };
+            let read = attrs::text_map(&member.attrs, "extra_args").remove("client-crl-file");
+            lists.iter().filter(|list| is_on_host(list)).any(|list| {
+                if is_of_removed_machine(list) {
+                    return read.as_deref() == attrs::text(list, "path");
+                }
+                revokes(list) && revokes(&member.attrs)
+            })
         };
         let (rejecting, mut others): (Vec<_>, Vec<_>) = members.iter().partition(rejects);
         others

@@ -131,7 +131,7 @@ fn is_allowed(
         CAS | PEER_CAS => attrs::text(old, name).is_none_or(|cas| !pki.can_issue(Some(cas))),
         _ if attrs::any_unknown(new, &[name]) || attrs::same(old, new, &[name]) => true,
         // The quota may have to rise for the snapshot to fit, and URLs follow the member's address.
-        FLAGS => flags(old) == flags(new),
+        FLAGS => flags(old, new) == flags(new, old),
         _ if name == runner::of(new).version_attr() => {
             is_version_allowed(name, recorded, planned, version)
         }
@@ -166,11 +166,15 @@ fn issuer_name(member: &Value) -> Option<String> {
     attrs::texts(member, CA_NAMES).into_iter().next()
 }
 
-/// Returns a member's additional flags, without the quota, its addresses and its managed CRL.
-fn flags(member: &Value) -> BTreeMap<String, String> {
+/// Returns a member's additional flags, without the quota and its addresses. The flags for the
+/// revocation list are left out if `revoked_serials` sets them in this or the `other` version,
+/// because that input is compared itself.
+fn flags(member: &Value, other: &Value) -> BTreeMap<String, String> {
     let mut flags = attrs::text_map(member, FLAGS);
     flags.retain(|name, _| name != quota::FLAG && !name.ends_with("-urls"));
-    flags.retain(|name, _| !name.ends_with("-crl-file") || attrs::is_empty(member, REVOKED));
+    if !attrs::is_empty(member, REVOKED) || !attrs::is_empty(other, REVOKED) {
+        flags.retain(|name, _| !name.ends_with("-crl-file"));
+    }
     flags
 }
 
@@ -303,7 +307,10 @@ fn revert(
         ("package_versions" | "kubernetes_version", _, Some(value)) => {
             format!("  {argument}, so that the members keep the {name} {value}")
         }
-        _ if name == FLAGS => flags_to_revert(&flags(&before.object), &flags(&after.object)),
+        _ if name == FLAGS => {
+            let (old, new) = (&before.object, &after.object);
+            flags_to_revert(&flags(old, new), &flags(new, old))
+        }
         (_, _, Some(value)) => format!("  {argument} = {value}"),
     };
     let step = NextStep::Revert { attribute: name, member: before.name.to_string() };
@@ -320,6 +327,9 @@ fn flags_to_revert(old: &BTreeMap<String, String>, new: &BTreeMap<String, String
     }
     for flag in new.keys().filter(|flag| !old.contains_key(*flag)) {
         lines.push(format!("  remove {flag}"));
+    }
+    if lines.iter().any(|line| line.contains("-crl-file")) {
+        lines.push("  (revoke_on_removal sets the flags for the revocation list)".to_owned());
     }
     lines.join("\n")
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use quorate_engine::diag::{Diagnostic, Severity};
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
 use quorate_engine::provider::Registry;
+use quorate_engine::provider::revocations::Revocations;
 use quorate_engine::quorum::ObservedCluster;
 use quorate_engine::state::State;
 use quorate_engine::value::Value;
@@ -41,6 +42,7 @@ pub(super) fn violation(
     let surveys = kubernetes.iter().map(|rollout| (&rollout.cluster.name, json!(rollout.survey)));
     let survey: Json = surveys.collect();
     let mut plan = ScheduledPlan {
+        revocations: Revocations::default(),
         is_part_of_restore: false,
         objects: objects.collect(),
         clusters: clusters.iter().cloned().map(Arc::new).collect(),

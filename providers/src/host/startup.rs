@@ -160,6 +160,10 @@ fn remediation(requirement: &StartRequirement) -> Help {
                 Quorate::Plan
             )
         }
+        FileExists(path) if path.ends_with(".crl") => help!(
+            "Restore the revocation list, without which etcd rejects every connection. If Quorate \
+             manages the file, an apply does that."
+        ),
         FileExists(_) | DirectoryExists(_) => help!(
             "Put it on the host, or correct the flag or the entry of `extraVolumes` that names it. \
              Quorate installs what is declared in `files`."

@@ -40,7 +40,7 @@ pub fn render(
     write_part("Changed outside of Quorate", &drift(plan, Detail::Full), out)?;
     write_part("Before any change", &step_rows(&plan.safeguards.before), out)?;
     write_sections(plan, &sections, out)?;
-    write_part("At the end", &step_rows(&plan.safeguards.after), out)?;
+    write_part("At the end", &step_rows(&plan.final_steps()), out)?;
     write_part("Outputs", &outputs(plan), out)?;
     write!(out, "</main>\n<script>{SCRIPT}</script>\n</body>\n</html>\n")
 }

@@ -50,7 +50,7 @@ pub fn document(
         ("output_changes", Json::Object(outputs.collect())),
         ("resource_changes", objects.iter().map(|object| object_change(object)).collect()),
         ("resource_drift", drift.collect()),
-        ("steps_after", plan.safeguards.after.iter().map(super::changes::step_json).collect()),
+        ("steps_after", plan.final_steps().iter().map(super::changes::step_json).collect()),
         ("steps_before", plan.safeguards.before.iter().map(super::changes::step_json).collect()),
         ("unreached_hosts", plan.unreached.iter().map(unreached_json).collect()),
         ("variables", Json::Object(variables.collect())),

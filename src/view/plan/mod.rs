@@ -119,7 +119,7 @@ fn write_objects(page: &mut Page<'_>, plan: &Plan) -> io::Result<()> {
         return Ok(());
     }
     let safeguards =
-        [("Before any change", &plan.safeguards.before), ("At the end", &plan.safeguards.after)];
+        [("Before any change", &plan.safeguards.before), ("At the end", &plan.final_steps())];
     for (when, steps) in safeguards {
         if !steps.is_empty() {
             page.heading(when)?;

@@ -200,6 +200,7 @@ impl Planner<'_> {
         Request {
             removed_cas,
             recorded_keys: self.recorded_keys(&instance.addr),
+            revoked: self.revoked.get(&instance.addr.module).cloned(),
             now: self.inputs.now,
             is_part_of_restore: self.options.is_part_of_restore,
             ignore: instance.block.lifecycle.ignore_changes.clone(),

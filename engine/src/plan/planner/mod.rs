@@ -32,7 +32,7 @@ use std::sync::Arc;
 use rustc_hash::{FxHashMap as HashMap, FxHashSet as HashSet};
 
 use super::{Action, Change, OutputChange, Plan, PlannedObject, UnreachableHost};
-use crate::addr::{ConfigAddr, InstanceAddr, Mode, ModulePath};
+use crate::addr::{ConfigAddr, InstanceAddr, Mode, ModuleInstance, ModulePath};
 use crate::config_graph::{ConfigGraph, Node};
 use crate::diag::{Diagnostic, Diagnostics, Fault, Reported};
 use crate::evaluation::{
@@ -53,7 +53,7 @@ use destinations::OccupiedDestination;
 use involvement::Objection;
 use lost_state::AsFound;
 use members::{ClustersByMember, Turns};
-use safety::Scope;
+use safety::{Scope, Verified};
 
 pub use member_data::MemberAction;
 pub(crate) use member_data::refuse_actions;
@@ -239,6 +239,8 @@ struct Planner<'a> {
     state: &'a State,
     /// An index of the objects in the state, for faster lookup.
     stored: HashMap<&'a InstanceAddr, &'a Stored>,
+    /// See [`crate::provider::PlanRequest::revoked`].
+    revoked: BTreeMap<&'a ModuleInstance, Arc<BTreeSet<String>>>,
     /// The hosts that earlier plans have given up.
     lost_hosts: &'a [DecodedHost<'a>],
     /// The hosts that this plan gives up, by address.
@@ -295,11 +297,13 @@ impl<'a> Planner<'a> {
             ..Plan::default()
         };
         let references = config_graph.mentioned_blocks();
+        let revoked = state.revoked_serials().into_iter();
         Planner {
             inputs,
             config_graph,
             state,
             stored: state.objects.iter().collect(),
+            revoked: revoked.map(|(module, serials)| (module, Arc::new(serials))).collect(),
             lost_hosts,
             newly_lost: BTreeMap::new(),
             observed,
@@ -445,7 +449,9 @@ impl<'a> Planner<'a> {
             targeting: self.targeting,
             survey: self.observed.survey.as_ref(),
         };
-        let (findings, safeguards) = scope.verify(&planning, &self.clusters);
+        let Verified { findings, safeguards, revocations } =
+            scope.verify(&planning, &self.clusters);
+        planning.plan.revocations = revocations;
         planning.plan.safeguards = safeguards;
         planning.plan.has_remote_state = scope.has_remote_state();
         for finding in findings {

@@ -1,5 +1,6 @@
 //! The planning request passed to a resource type.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::addr::{InstanceAddr, Key};
@@ -26,6 +27,8 @@ pub struct Request {
     pub removed_cas: Vec<RemovedCa>,
     /// See [`PlanRequest::recorded_keys`].
     pub recorded_keys: Vec<Key>,
+    /// See [`PlanRequest::revoked`].
+    pub revoked: Option<Arc<BTreeSet<String>>>,
     /// True if the type must overwrite what it finds, and repeat its steps and waits. See
     /// [`PlanRequest::in_flight`] for the causes.
     pub in_flight: bool,
@@ -64,6 +67,7 @@ impl Request {
             replaced: if prior.is_none() { self.prior.as_ref() } else { None },
             removed_cas: &self.removed_cas,
             recorded_keys: &self.recorded_keys,
+            revoked: self.revoked.as_deref(),
             config: &configured.raw,
             proposed: &proposed,
             in_flight: self.in_flight,

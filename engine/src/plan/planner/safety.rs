@@ -13,7 +13,10 @@ use crate::advice::help;
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostic, NextStep};
 use crate::evaluation::Inputs;
-use crate::plan::{Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, schedule};
+use crate::plan::{
+    Change, Drift, Job, Plan, PlannedObject, Safeguards, ScheduledObject, ScheduledPlan, schedule,
+};
+use crate::provider::revocations::{RecordedCertificates, Revocations};
 use crate::quorum::{ObservedCluster, ProbeResult};
 use crate::scope::Targeting;
 use crate::state::State;
@@ -35,22 +38,27 @@ pub(super) struct Scope<'a> {
     pub survey: Option<&'a serde_json::Value>,
 }
 
+/// What the provider says about a finished plan.
+#[derive(Default)]
+pub(super) struct Verified {
+    /// The verifier's errors and warnings. An error refuses the plan.
+    pub findings: Vec<Diagnostic>,
+    /// The steps that run before the first change and after the last, such as a snapshot.
+    pub safeguards: Safeguards,
+    pub revocations: Revocations,
+}
+
 impl Scope<'_> {
-    /// Returns the verifier's errors and warnings, and the safeguards: the steps that run before
-    /// the first change and after the last, such as a snapshot. An error refuses the plan.
+    /// Verifies a plan, and returns its safeguards and its revocations.
     ///
     /// The rules are the provider's. This gives it all objects and clusters, and tells it which
     /// jobs the schedule orders before which others.
-    pub fn verify(
-        &self,
-        planning: &Planning,
-        clusters: &ClustersByMember,
-    ) -> (Vec<Diagnostic>, Safeguards) {
+    pub fn verify(&self, planning: &Planning, clusters: &ClustersByMember) -> Verified {
         let Scope { inputs, config_graph, recorded, state, visited, targeting, survey } = self;
         let registry = &inputs.registry;
-        let Some((verifier, safeguarder)) = registry.verifier else { return Default::default() };
+        let Some((verifier, safeguarder)) = registry.verifier else { return Verified::default() };
         if planning.plan.keeps_objects_and_outputs() {
-            return Default::default();
+            return Verified::default();
         }
         let mut skipped: Vec<(&InstanceAddr, Value)> = Vec::new();
         for (addr, stored) in state.objects.iter().filter(|(addr, _)| !visited.contains(*addr)) {
@@ -93,23 +101,43 @@ impl Scope<'_> {
         };
         let clusters = distinct(clusters);
         let is_lost = &|host: &Host| targeting.is_lost(host);
-        let plan = ScheduledPlan {
+        let mut plan = ScheduledPlan {
             objects,
             clusters,
             precedes: &precedes,
             is_lost,
             disruptions: &planning.plan.disruptions,
             survey: *survey,
+            revocations: Revocations::default(),
             is_part_of_restore: planning.plan.options.is_part_of_restore,
             now: inputs.now,
         };
+        if let Some(revoker) = registry.revoker {
+            plan.revocations = revoker(&plan, &self.recorded_certificates(&planning.plan));
+        }
         let findings = verifier(&plan).into_iter();
         let findings = findings.map(|finding| with_replace_command(finding, &planning.plan));
         let mut safeguards = safeguarder(&plan);
         if self.has_remote_state() {
             safeguards.local_backups.clear();
         }
-        (findings.collect(), safeguards)
+        Verified { findings: findings.collect(), safeguards, revocations: plan.revocations }
+    }
+
+    fn recorded_certificates<'s>(&'s self, plan: &'s Plan) -> RecordedCertificates<'s> {
+        let mut vanished = BTreeMap::new();
+        for PlannedObject { addr, change, drift, .. } in &plan.objects {
+            let is_gone = matches!(drift, Some(Drift::Gone { .. }))
+                || matches!(change, Change::Delete { before: None, .. });
+            if is_gone
+                && let Some(stored) = self.state.objects.get(addr)
+                && let Some(object) = stored.value(addr, &self.inputs.registry)
+            {
+                vanished.insert(addr, object);
+            }
+        }
+        let State { certificates: issued, revocations, .. } = self.state;
+        RecordedCertificates { issued, revocations, vanished }
     }
 
     /// Returns true if the configuration keeps its state on a server.

@@ -76,7 +76,9 @@ fn relocated(state: &State, moved_from: &BTreeMap<InstanceAddr, InstanceAddr>) -
         }
         next.objects.insert(addr.clone(), stored);
     }
+    next.move_certificates(&moved_to);
     for (to, from) in moved_from {
+        next.move_revocations(from, to);
         next.move_removed_cas(from, to);
     }
     next

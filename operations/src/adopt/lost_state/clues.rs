@@ -10,6 +10,8 @@ use std::sync::Arc;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::{Diagnostics, Reported};
 use quorate_engine::observed::Observed;
+use quorate_engine::provider::revocations::Revocation;
+use quorate_engine::quorum::majority;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, WorldError, join_all};
 use quorate_providers::etcd::topology::exchange::ask_one;
@@ -38,14 +40,17 @@ pub(super) struct MemberFiles<'c> {
     /// The certificate that a systemd member presents to its peers.
     pub peer_certificate: Option<Certificate>,
     revoked: BTreeSet<Serial>,
+    /// True if its list also has the certificates of removed machines.
+    revokes_on_removal: bool,
 }
 
-/// Returns the clues, or refuses hosts that do not have the configured cluster.
+/// Returns the clues and the revocations of removed machines, or refuses hosts that do not have the
+/// configured cluster.
 pub(super) async fn read(
     look: &dyn Look,
     configured: &Configured,
     diagnostics: &mut Diagnostics,
-) -> Result<Clues, Reported> {
+) -> Result<(Clues, BTreeSet<Revocation>), Reported> {
     let mut reads = Vec::new();
     for (addr, member) in &configured.members {
         let host = attrs::host(member).map_err(|refusal| diagnostics.error(refusal.diagnostic))?;
@@ -61,7 +66,7 @@ pub(super) async fn read(
     if !differences.is_empty() {
         return Err(diagnostics.error(refusals::differs(&differences)));
     }
-    if let Some(member) = members.iter().find(|it| it.revoked != pki::revoked(it.configured)) {
+    if let Some(member) = members.iter().find(|member| !member.has_configured_list()) {
         return Err(diagnostics.error(refusals::other_revocations(member, &member.revoked)));
     }
     let mut clues = authorities::find(configured, &members)
@@ -70,10 +75,38 @@ pub(super) async fn read(
     let runtimes = configured.of_kind(runtime::KIND);
     let images = join_all(runtimes.map(|(addr, object)| sandbox_image(look, addr, object))).await;
     clues.extend(all_or_refusal(images, diagnostics)?.into_iter().flatten());
-    Ok(clues)
+    Ok((clues, revocations(&members)))
+}
+
+/// Returns the serial numbers that the lists have in addition to `revoked_serials`.
+///
+/// A majority of a cluster decides. One member was perhaps off during a removal, and one
+/// compromised host must not get the certificates of the others revoked.
+fn revocations(members: &[MemberFiles<'_>]) -> BTreeSet<Revocation> {
+    let mut revocations = BTreeSet::new();
+    for member in members.iter().filter(|member| member.revokes_on_removal) {
+        let module = &member.addr.module;
+        let cluster = members.iter().filter(|other| other.addr.module == *module);
+        for serial in member.revoked.difference(&pki::revoked(member.configured)) {
+            let rejecting = cluster.clone().filter(|other| other.revoked.contains(serial));
+            if rejecting.count() >= majority(cluster.clone().count()) {
+                let serials = [serial.to_string()].into();
+                revocations.insert(Revocation { module: module.clone(), host: None, serials });
+            }
+        }
+    }
+    revocations
 }
 
 impl<'c> MemberFiles<'c> {
+    fn has_configured_list(&self) -> bool {
+        let configured = pki::revoked(self.configured);
+        if self.revokes_on_removal {
+            return self.revoked.is_superset(&configured);
+        }
+        self.revoked == configured
+    }
+
     async fn read(
         look: &dyn Look,
         all: &Configured,
@@ -88,16 +121,25 @@ impl<'c> MemberFiles<'c> {
         let peer_file = path("peer_cert_file").or(path("cert_file"));
         let peer_certificate = certificates(look, &host, peer_file).await?.into_iter().next();
 
-        // The modules put the list beside the CAs, and configure no list without a revocation.
+        // The modules put the list beside the CAs, and configure none unless an input asks for it.
         let is_own_list = |(list_addr, list): &&(InstanceAddr, Value)| {
             list_addr.module == addr.module && Host::of_object(list).as_ref() == Some(&host)
         };
         let list = all.of_kind("pki_crl").find(is_own_list);
         let default_path = format!("{}/revoked.crl", parent(&ca_file));
         let list_path = list.and_then(|(_, list)| attrs::text(list, "path"));
+        let revokes_on_removal = list.is_some_and(|(_, list)| pki::revokes_on_removal(list));
         let list = content(look, &host, list_path.unwrap_or(&default_path)).await?;
         let revoked = list.and_then(|der| crl::decode(&der)).unwrap_or_default();
-        Ok(MemberFiles { addr, configured, host, trusted, peer_certificate, revoked })
+        Ok(MemberFiles {
+            addr,
+            configured,
+            host,
+            trusted,
+            peer_certificate,
+            revoked,
+            revokes_on_removal,
+        })
     }
 }
 

@@ -26,7 +26,7 @@ use quorate_engine::prepare::prepare;
 use quorate_engine::provider::Registry;
 use quorate_engine::quorum::ProbeResult;
 use quorate_engine::scope::{LostState, PlanOptions, configured_values};
-use quorate_engine::state::{FileStore, LockedState, Origin, Overwrite, State, StoreError};
+use quorate_engine::state::{Entry, FileStore, LockedState, Origin, Overwrite, State, StoreError};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::etcd::{ManagedCluster, find_cluster};
@@ -88,7 +88,7 @@ pub async fn import(
     diagnostics: &mut Diagnostics,
 ) -> Result<Imported, Reported> {
     let configured = Configured::of(run);
-    let clues = clues::read(&*run.world, &configured, diagnostics).await?;
+    let (clues, revocations) = clues::read(&*run.world, &configured, diagnostics).await?;
     let options = PlanOptions { lost_state: Some(LostState { clues }), ..PlanOptions::default() };
 
     let cannot_write = |error: &dyn std::error::Error| refusals::no_temporary_state(error);
@@ -96,6 +96,8 @@ pub async fn import(
     let store = FileStore::new(directory.path().join("state.json"));
     let temporary = store.lock(empty.holder(), Duration::ZERO, || empty.state().lineage.clone());
     let mut temporary = temporary.map_err(|error| diagnostics.error(cannot_write(&error)))?;
+    let revocations: Vec<Entry> = revocations.into_iter().map(Entry::Revoked).collect();
+    temporary.record(&revocations).map_err(|error| diagnostics.error(cannot_write(&error)))?;
 
     // The warnings of this plan are about changes that it drops. The next plan has the real ones.
     let (planning, observed, _) = plan(run, temporary.state(), &options, diagnostics).await?;

@@ -14,6 +14,7 @@ mod effect;
 mod handshakes;
 mod in_use;
 mod kubernetes_upgrade;
+mod left_behind;
 mod model;
 mod one_cluster;
 mod process;
@@ -33,6 +34,7 @@ use quorate_engine::plan::ScheduledPlan;
 use quorate_engine::quorum::ClusterCondition;
 
 pub use self::handshakes::PEER_NAME;
+pub use self::left_behind::revocations;
 use self::model::Model;
 pub use self::safeguards::safeguards;
 use crate::kubeadm::safety::{encryption_files, pending_repair, untried_settings};
@@ -41,7 +43,7 @@ use crate::kubeadm::safety::{encryption_files, pending_repair, untried_settings}
 type Invariant = fn(&Model<'_>) -> Option<Diagnostic>;
 
 /// The invariants. The first violation is reported, because it often causes the later ones.
-const INVARIANTS: [Invariant; 10] = [
+const INVARIANTS: [Invariant; 11] = [
     one_cluster::check,
     one_cluster::check_dropped,
     one_cluster::check_control_plane,
@@ -49,6 +51,7 @@ const INVARIANTS: [Invariant; 10] = [
     in_use::check_files,
     handshakes::check,
     revocation::check,
+    revocation::check_list_exists,
     in_use::check_endpoints,
     data::check,
     quorum::check,

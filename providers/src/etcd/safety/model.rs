@@ -48,7 +48,7 @@ impl<'p> Index<'p> {
     }
 
     /// Returns true if the plan removes the manifest of a host's API server.
-    fn is_reset(&self, host: &Host) -> bool {
+    pub fn is_reset(&self, host: &Host) -> bool {
         self.on(host).iter().any(|object| removes_file(object, API_SERVER_MANIFEST))
     }
 }

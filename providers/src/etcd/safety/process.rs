@@ -67,7 +67,7 @@ pub(super) struct Setup<'p> {
 impl<'p> Setup<'p> {
     /// Reads the files that a member needs from one version of its object. Returns `None` if its
     /// host is not known.
-    fn of_member(attrs: &'p Value) -> Option<Setup<'p>> {
+    pub fn of_member(attrs: &'p Value) -> Option<Setup<'p>> {
         let ca_file = probe::credentials(attrs).ca_file;
         let configured_dir = Inputs::of(attrs).certificates_dir();
         let flags = runner::flags_of(attrs);
@@ -133,6 +133,15 @@ impl<'p> Setup<'p> {
         }
         let is_presented = self.files.contains(path) || self.is_in_certificates_dir(path);
         is_presented && is_on(Some(certificate), &self.host)
+    }
+
+    /// Like [`Setup::uses`], but includes a peer certificate with a CA of its own. An API server's
+    /// certificate counts only for that API server, although it is in a member's directory.
+    pub fn presents(&self, certificate: &Value) -> bool {
+        if self.reads(certificate) && is_on(Some(certificate), &self.host) {
+            return true;
+        }
+        self.uses(certificate) && !is_for_api_server(certificate)
     }
 
     /// Returns true if the process itself reads the file of a `pki_certificate`.
@@ -281,4 +290,9 @@ fn has_lost_data(member: &ScheduledObject<'_>, probe: Option<&ProbeResult>) -> b
 pub(super) fn is_on(object: Option<&Value>, host: &Host) -> bool {
     let Some(object) = object else { return false };
     attrs::host(object).is_ok_and(|object_host| object_host == *host)
+}
+
+/// Returns true if a `pki_certificate` is an API server's client certificate.
+pub(super) fn is_for_api_server(certificate: &Value) -> bool {
+    attrs::text(certificate, "profile") == Some("apiserver-etcd-client")
 }

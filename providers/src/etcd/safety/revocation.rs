@@ -1,15 +1,23 @@
 //! No certificate is revoked while a member or a managed API server presents it, and none of them
 //! begins to present a revoked one.
+//!
+//! A list changes at two moments. Its own job precedes the members' changes, so it may add only
+//! what no process presents during the plan. Its [final update](ListUpdate) follows all jobs, so it
+//! may add what no process presents after the plan.
 
 use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::{Diagnostic, NextStep};
 use quorate_engine::plan::ScheduledObject;
+use quorate_engine::provider::revocations::ListUpdate;
+use quorate_transport::path::parent;
 
 use super::handshakes::{Certificates, pem};
 use super::model::Model;
 use super::process::Setup;
+use crate::attrs;
+use crate::host::files;
 use crate::pki::{is_own, revoked};
 use crate::tls::Certificate;
 use crate::tls::crl::Serial;
@@ -31,6 +39,9 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
     if let Some(error) = starts_with_revoked(model, &revoked_after) {
         return Some(error);
     }
+    if let Some(error) = check_final_updates(model) {
+        return Some(error);
+    }
     // For existing processes, only new serial numbers count, so that a host with a revoked
     // certificate can be repaired.
     let newly_revoked = &revoked_after - &revoked_before;
@@ -38,6 +49,64 @@ pub(super) fn check(model: &Model<'_>) -> Option<Diagnostic> {
         return None;
     }
     locked_out(model, &newly_revoked).or_else(|| locked_out(&model.for_peers()?, &newly_revoked))
+}
+
+/// Refuses a new member whose flags name the modules' list, although no object writes it. `adopt`
+/// generates such flags. The member would reject all its peers, and its clients.
+pub(super) fn check_list_exists(model: &Model<'_>) -> Option<Diagnostic> {
+    for member in model.members() {
+        let Some(planned) = &member.planned else { continue };
+        if member.object.before.is_some_and(|before| !files::is_moved(before, planned.attrs)) {
+            continue;
+        }
+        let path = format!("{}/revoked.crl", parent(&planned.ca_file));
+        let objects = model.on(&planned.host).iter().filter_map(|object| object.after);
+        let mut paths = objects.filter_map(|object| attrs::text(object, "path"));
+        if !planned.files.contains(&path) || paths.any(|written| written == path) {
+            continue;
+        }
+        let detail = format!(
+            "The flags of {} name {path}, which this configuration does not write. Without that \
+             file, etcd rejects every connection. Nothing was changed.",
+            member.name
+        );
+        let help = "Replace client-crl-file and peer-crl-file with revoke_on_removal or \
+                    revoked_serials: see docs/reference/certificates.md.";
+        return Some(Diagnostic::error("New member lacks the revocation list", detail).help(help));
+    }
+    None
+}
+
+/// Refuses to revoke, after the last job, a certificate that is still on the host of its user.
+fn check_final_updates(model: &Model<'_>) -> Option<Diagnostic> {
+    let is_of_cluster = |update: &&ListUpdate| {
+        model.members().any(|member| member.object.addr.module == update.addr.module)
+    };
+    let updates = model.plan.revocations.updates.iter().filter(is_of_cluster);
+    let added = updates.flat_map(|update| &update.added).flat_map(|it| &it.serials);
+    let added: BTreeSet<Serial> = added.filter_map(|serial| Serial::parse(serial)).collect();
+    if added.is_empty() {
+        return None;
+    }
+    for process in &model.processes {
+        let Some(planned) = &process.planned else { continue };
+        for certificate in model.on(&planned.host) {
+            let is_untouched = certificate.apply.is_none() && certificate.destroy.is_none();
+            let is_used = certificate.before.is_some_and(|before| planned.presents(before));
+            if is_untouched
+                && is_used
+                && let Some(serial) = revoked_serial(certificate, &added)
+            {
+                let detail = format!(
+                    "The plan would revoke {serial}, which {} still presents with {}. Nothing was \
+                     changed.",
+                    process.name, certificate.addr
+                );
+                return Some(Diagnostic::bug("Cannot revoke a certificate in use", detail));
+            }
+        }
+    }
+    None
 }
 
 /// Refuses a process that is new to its host, and would use revoked certificates that it finds

@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorate_engine::addr::InstanceAddr;
+use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
+use quorate_engine::provider::revocations::{ListUpdate, Revocation, Revocations};
 use quorate_engine::quorum::{
     MemberChange, MemberChangeKind, MemberIds, MemberView, ObservedMember, ProbeResult,
     ViewedMember, group_into_clusters,
@@ -18,6 +19,7 @@ use crate::host::files::{self, WantedFile};
 use crate::host::unit;
 use crate::registry::resource_types;
 use crate::testing::{host, host_value, list};
+use crate::tls::Certificate;
 
 const CA_FILE: &str = "/etc/kubernetes/pki/etcd/ca.crt";
 const SERVER_CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
@@ -176,6 +178,7 @@ fn with_plan<T>(
         is_lost: &|_| false,
         disruptions: &[],
         survey: None,
+        revocations: Revocations::default(),
         is_part_of_restore: false,
         now: 0,
     })
@@ -299,6 +302,44 @@ fn file_is_removed_only_after_its_member_has_stopped() {
     assert_eq!(verify(&[stays.clone(), leaves.clone(), certificate.clone()], true), revoked);
     assert_eq!(verify(&[stays.clone(), certificate.clone(), leaves], true), in_use);
     assert_eq!(verify(&[stays, member("a"), certificate], true), in_use);
+}
+
+#[test]
+fn final_update_revokes_no_certificate_that_a_member_still_presents() {
+    let mut params = rcgen::CertificateParams::default();
+    params.serial_number = Some(0x1a.into());
+    let der = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let pem = der.pem();
+    let value = Value::object([
+        ("host", host_value("a")),
+        ("cert_path", SERVER_CERTIFICATE.into()),
+        ("fingerprint", Certificate::from_pem(&pem).unwrap().fingerprint().into()),
+        ("certificate_pem", pem.into()),
+    ]);
+    let certificate = unchanged("pki_certificate.a", value);
+    let verify_revoking = |plan: &ScheduledPlan<'_>| {
+        let serials = ["1a".to_owned()].into();
+        let update = ListUpdate {
+            addr: "pki_crl.b".parse().unwrap(),
+            added: vec![Revocation { module: ModuleInstance::default(), host: None, serials }],
+            step: Step::on(&host("b"), Op::DaemonReload),
+            attributes: Value::NULL,
+        };
+        let findings = super::verify(&ScheduledPlan {
+            objects: plan.objects.clone(),
+            clusters: plan.clusters.clone(),
+            revocations: Revocations { updates: vec![update], ..Revocations::default() },
+            ..*plan
+        });
+        findings.iter().any(|found| found.summary == "Cannot revoke a certificate in use")
+    };
+    assert!(with_plan(
+        &[member("b"), member("a"), certificate.clone()],
+        true,
+        &[],
+        verify_revoking
+    ));
+    assert!(!with_plan(&[member("b"), leaving("a"), certificate], true, &[], verify_revoking));
 }
 
 #[test]

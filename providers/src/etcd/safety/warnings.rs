@@ -1,16 +1,26 @@
 //! Warnings about plans that are safe, but that need action outside the configuration.
 
-use quorate_engine::advice::{Argument, Quorate, help};
+use quorate_engine::advice::{Argument, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::plan::ScheduledObject;
+use quorate_engine::provider::revocations::SERIAL;
 use quorate_engine::world::Op;
 
 use super::handshakes::Certificates;
 use super::in_use::{known_endpoints, removed_endpoints};
-use super::model::Model;
+use super::model::{EXTERNAL_ETCD, Model};
+use super::process::{Setup, is_for_api_server};
+use crate::{attrs, pki};
 
 pub(super) fn all(model: &Model<'_>) -> Vec<Diagnostic> {
-    let warnings =
-        [expired_ca, expired_peer_ca, new_endpoints, not_revoked, destroys_adopted_cluster];
+    let warnings = [
+        expired_ca,
+        expired_peer_ca,
+        new_endpoints,
+        not_revoked,
+        api_server_certificates_stay_valid,
+        destroys_adopted_cluster,
+    ];
     warnings.iter().filter_map(|warning| warning(model)).collect()
 }
 
@@ -70,7 +80,7 @@ fn new_endpoints(model: &Model<'_>) -> Option<Diagnostic> {
     Some(Diagnostic::warning("Clients need the new endpoints", detail).help(help))
 }
 
-/// Removing a member from a cluster that keeps other members does not revoke its certificates.
+/// Without `revoke_on_removal`, a removed member keeps its access to the other members.
 fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
     if !model.remains() {
         return None;
@@ -79,6 +89,7 @@ fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
         model.members().partition(|member| member.planned.is_some());
     let names: Vec<&str> = removed
         .iter()
+        .filter(|member| !is_revoked_on_removal(model, member.object))
         .map(|member| member.name.as_str())
         .filter(|name| !remaining.iter().any(|member| member.name == *name))
         .collect();
@@ -91,11 +102,52 @@ fn not_revoked(model: &Model<'_>) -> Option<Diagnostic> {
          can read and write all data."
     );
     let help = help!(
-        "To revoke them, run `{}` after this apply, and add their serial numbers to \
-         revoked_serials.",
-        Quorate::CertList
+        "To revoke them, set revoke_on_removal = true in the module, and run `{}`.",
+        Quorate::Apply.scope(Scope::AsWritten)
     );
     Some(Diagnostic::warning("Certificates of removed members stay valid", detail).help(help))
+}
+
+/// Returns true if the lists of a member's module gain its certificates. If the plan leaves those
+/// in the state, as with `-target`, that happens in the plan that removes them.
+fn is_revoked_on_removal(model: &Model<'_>, member: &ScheduledObject<'_>) -> bool {
+    model.plan.objects.iter().any(|list| {
+        list.addr.module == member.addr.module && list.after.is_some_and(pki::revokes_on_removal)
+    })
+}
+
+/// The static pod module gives each member's host a certificate for API servers. Without the API
+/// servers in the configuration, nothing shows whether one of them uses a copy.
+fn api_server_certificates_stay_valid(model: &Model<'_>) -> Option<Diagnostic> {
+    if !model.remains() || model.clients.iter().any(|client| client.kind() == EXTERNAL_ETCD) {
+        return None;
+    }
+    let mut serials = Vec::new();
+    for member in model.members().filter(|member| member.planned.is_none()) {
+        let Some(setup) = member.object.before.and_then(Setup::of_member) else { continue };
+        if !is_revoked_on_removal(model, member.object) {
+            continue;
+        }
+        for certificate in model.on(&setup.host).iter().filter_map(|object| object.before) {
+            if is_for_api_server(certificate) && setup.uses(certificate) {
+                serials.extend(attrs::text(certificate, SERIAL));
+            }
+        }
+    }
+    if serials.is_empty() {
+        return None;
+    }
+    let detail = format!(
+        "An API server outside this configuration may use a copy of a removed member's \
+         apiserver-etcd-client.crt, so this plan does not revoke {}.",
+        serials.join(", ")
+    );
+    let help = help!(
+        "If none does, add it to revoked_serials after this apply. `{}` also shows its \
+         predecessors.",
+        Quorate::CertList
+    );
+    Some(Diagnostic::warning("Certificate for API servers stays valid", detail).help(help))
 }
 
 /// The operator of an adopted cluster may only want to stop managing it.

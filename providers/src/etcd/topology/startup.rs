@@ -34,6 +34,9 @@ const PEM_FLAGS: [&str; 6] = [
     "peer-key-file",
 ];
 
+/// The flags that name a file without which etcd starts, but rejects every client and peer.
+const CRL_FLAGS: [&str; 2] = ["client-crl-file", "peer-crl-file"];
+
 /// Returns the needs of a member. One on a directory host has none.
 pub fn needs(member: &Value) -> Vec<StartNeed> {
     if files::is_on_directory_host(member) {
@@ -46,8 +49,11 @@ pub fn needs(member: &Value) -> Vec<StartNeed> {
         (None, None) => Vec::new(),
     };
     let unit = unit.map(str::to_owned);
-    for path in pem_files(member) {
+    for path in named_files(member, &PEM_FLAGS) {
         needs.push(Prevents::AnyStart.unless(ReadablePem { unit: unit.clone(), path }));
+    }
+    for path in named_files(member, &CRL_FLAGS) {
+        needs.push(Prevents::AnyStart.unless(FileExists(path)));
     }
     let Ok(data_dir) = member::data_dir(member) else { return needs };
     let member_dir = format!("{data_dir}/member");
@@ -64,9 +70,9 @@ pub fn first_startup_file(member: &Value) -> Option<String> {
     Some(runner::of(member).startup_files(member).ok()?.into_iter().next()?.path)
 }
 
-fn pem_files(member: &Value) -> Vec<String> {
+fn named_files(member: &Value, names: &[&str]) -> Vec<String> {
     let mut flags = runner::flags_of(member);
-    let named = PEM_FLAGS.iter().filter_map(|flag| flags.remove(*flag));
+    let named = names.iter().filter_map(|flag| flags.remove(*flag));
     let mut paths: Vec<String> = named.filter(|path| path.starts_with('/')).collect();
     paths.sort();
     paths.dedup();
@@ -141,10 +147,13 @@ impl Repairs<'_> {
                 let settings = first_startup_file(self.after);
                 self.writes_unit(unit) || settings.is_some_and(|path| self.changes(&path))
             }
-            ReadablePem { path, .. } => self.changes(path) || !pem_files(self.after).contains(path),
-            WritableData { path, .. } | FileExists(path) | DirectoryExists(path) => {
-                self.changes(path)
+            ReadablePem { path, .. } => {
+                self.changes(path) || !named_files(self.after, &PEM_FLAGS).contains(path)
             }
+            FileExists(path) => {
+                self.changes(path) || !named_files(self.after, &CRL_FLAGS).contains(path)
+            }
+            WritableData { path, .. } | DirectoryExists(path) => self.changes(path),
             // The decision table plans a member without data, and a step checks before each stop.
             DataExists(_) => true,
             UnitEnabled(_)

@@ -72,6 +72,7 @@ impl<R: Resource> Harness<R> {
             is_part_of_restore: false,
             removed_cas: &[],
             recorded_keys: &[],
+            revoked: None,
             prior: prior.as_ref(),
             found: found.as_ref(),
             config,

@@ -3,6 +3,7 @@
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Job, ScheduledObject, ScheduledPlan};
 use quorate_engine::provider::machines::{Disruption, MachineAction};
+use quorate_engine::provider::revocations::Revocations;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
@@ -106,6 +107,7 @@ impl Case {
             is_lost: &|_| false,
             disruptions: outage.as_slice(),
             survey: None,
+            revocations: Revocations::default(),
             is_part_of_restore: self.is_part_of_restore,
             now: 0,
         };

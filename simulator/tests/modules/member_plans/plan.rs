@@ -184,6 +184,7 @@ fn new_request<'r>(
         is_part_of_restore: false,
         removed_cas: &[],
         recorded_keys: &[],
+        revoked: None,
         missing: &[],
     }
 }
