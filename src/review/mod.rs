@@ -22,6 +22,7 @@ mod overview;
 mod pem;
 mod pieces;
 mod recipients;
+mod removed_machines;
 mod rollback;
 pub mod rollout;
 mod row;

@@ -22,6 +22,7 @@ use super::control_plane::{self, KubernetesSummary};
 use super::creation::Creation;
 use super::node_changes::is_kubeadm;
 use super::offline::Offline;
+use super::removed_machines::left_on_disk;
 use super::rollout;
 use super::schemas::is_member;
 use super::sections::host_of;
@@ -59,6 +60,8 @@ pub struct Summary {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     locked_out: Vec<String>,
     set_aside: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    left_on_disk: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overwritten: Vec<String>,
     #[serde(serialize_with = "plain_lines")]
@@ -159,6 +162,7 @@ impl Summary {
             access,
             locked_out: locked_out(plan).into_iter().map(str::to_owned).collect(),
             set_aside: data_loss::set_aside(plan),
+            left_on_disk: left_on_disk(plan),
             overwritten: data_loss::overwritten(plan),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
@@ -273,6 +277,7 @@ impl Summary {
             ("Held back", self.held_back.clone()),
             ("Access", access),
             ("Set aside", self.set_aside.clone()),
+            ("On disk", self.left_on_disk.clone()),
             ("Old data", old_data),
             ("Data loss", losses),
         ]);

@@ -10,8 +10,9 @@ const ETCD_VERSION: &str = r#""3.6.17""#;
 const ETCD_INPUT: &str = "key_algorithm ";
 const MACHINES: &str = r#"cp2 = "10.0.0.8""#;
 
-/// The files that differ after any change: data, backups, and what has a new key or certificate.
-const VOLATILE: [&str; 12] = [
+/// The files that differ after any change: data, backups, new keys and certificates, and the list
+/// of those that they have replaced.
+const VOLATILE: [&str; 13] = [
     "/var/lib/quorate-etcd/",
     "/var/backups/",
     "/var/lib/kubelet/pki/",
@@ -23,6 +24,7 @@ const VOLATILE: [&str; 12] = [
     "/etc/kubernetes/scheduler.conf",
     "/etc/kubernetes/kubelet.conf",
     "/etc/etcd/member.",
+    "/etc/etcd/revoked.crl",
     "/run/",
 ];
 

@@ -12,6 +12,7 @@ mod listeners;
 mod manifests;
 mod pod_network;
 mod resources;
+mod revocations;
 mod routine;
 mod sentences;
 mod state_values;
@@ -162,6 +163,7 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
     let mut all = recipients::access(plan);
     all.extend(state_values::access(plan));
     all.extend(hosts::access(plan));
+    all.extend(revocations::access(plan));
     all.extend(certificates::locked_out_clients(plan));
     for (mut access, hosts) in grouped(found) {
         // What an object without a host shares, such as `kubeadm_cluster`, holds for all nodes.

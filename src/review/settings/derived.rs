@@ -2,31 +2,41 @@
 //!
 //! Whatever is listed here is invisible to a reviewer, so each rule says which line covers it.
 
+use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
 use super::{Comparison, Setting, text};
 use crate::review::changes::{converts, releases};
+use crate::review::removed_machines::revocation_switches;
 use crate::review::schemas::is_member;
 
-/// The members and `etcd_cluster` objects after a plan.
-pub struct Members<'p>(Vec<&'p Value>);
+/// The clusters of a plan.
+pub struct Members<'p> {
+    /// The members and `etcd_cluster` objects after the plan.
+    objects: Vec<&'p Value>,
+    /// The modules in which the plan turns `revoke_on_removal` on or off.
+    switching: Vec<&'p ModuleInstance>,
+}
 
 impl<'p> Members<'p> {
     pub fn of(plan: &'p Plan) -> Members<'p> {
         let objects = plan.objects.iter();
         let objects = objects
             .filter(|object| is_member(&object.addr) || &*object.addr.block.kind == "etcd_cluster");
-        Members(objects.filter_map(|object| object.change.after()).collect())
+        Members {
+            objects: objects.filter_map(|object| object.change.after()).collect(),
+            switching: revocation_switches(plan).into_keys().collect(),
+        }
     }
 
     fn have(&self, attribute: &str, value: &str) -> bool {
-        self.0.iter().any(|member| text(member, attribute) == Some(value))
+        self.objects.iter().any(|member| text(member, attribute) == Some(value))
     }
 
     fn trust_both(&self, old_ca: &str, new_ca: &str) -> bool {
         let names = ["ca_certificate_pem", "peer_ca_certificate_pem"];
-        let bundles = self.0.iter().flat_map(|member| names.map(|name| text(member, name)));
+        let bundles = self.objects.iter().flat_map(|member| names.map(|name| text(member, name)));
         bundles
             .flatten()
             .any(|bundle| bundle.contains(old_ca.trim()) && bundle.contains(new_ca.trim()))
@@ -90,6 +100,15 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
             }
         }
         (_, "ca") => comparison.is_generated || !setting.key.is_empty(),
+        // `access::revocations` says when the lists begin or cease to gain certificates.
+        ("pki_crl", "revoke_on_removal") => comparison.is_generated,
+        ("pki_crl", "path") if comparison.is_new() => comparison.is_generated,
+        (_, "extra_args")
+            if setting.key.ends_with("-crl-file")
+                && members.switching.contains(&&comparison.object.addr.module) =>
+        {
+            comparison.is_generated
+        }
         // These are digests of other settings.
         ("systemd_service" | "container_runtime", "restart_on" | "reload_on") => true,
         // `access::resources` names each object that a step applies.
