@@ -35,9 +35,11 @@ pub const CONFIGURATION: &str = "main.hcl";
 /// The input that schedules snapshots.
 pub const SNAPSHOTS: &str = r#"snapshots = { schedule = "daily", keep = 7 }"#;
 /// The comment on [`CERTIFICATE_INPUTS`].
-pub const CERTIFICATE_COMMENT: &str = "Certificates last ten years, like their CA.";
-/// With certificates for a year, a cluster would stop a year after its last apply.
-pub const CERTIFICATE_INPUTS: &str = "certificate_validity_hours = 87600";
+pub const CERTIFICATE_COMMENT: &str =
+    "Certificates last ten years, like their CA. Those of a removed machine are revoked.";
+/// With certificates for a year, a cluster would stop a year after its last apply. The longer life
+/// is safe only together with the revocation.
+pub const CERTIFICATE_INPUTS: &str = "certificate_validity_hours = 87600\n  revoke_on_removal = true";
 const IGNORE_FILE: &str = ".gitignore";
 const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
 output "endpoints" {
@@ -287,10 +289,12 @@ fn production_inputs(runner: Runner, etcd: &EtcdArgs) -> String {
     if matches!(runner, Runner::Systemd) {
         let comment = "Discards history after 8 hours. Remove this if Kubernetes uses the cluster.";
         add(comment, r#"extra_args = { auto-compaction-retention = "8h" }"#);
+        // A static pod's host also has an API server's certificate, which the user copies to the
+        // control plane. Quorate cannot revoke that one, so it must not last ten years.
+        add(CERTIFICATE_COMMENT, CERTIFICATE_INPUTS);
     }
     let comment = "Daily snapshots on each host. Add `s3` to upload them to a bucket.";
     add(comment, SNAPSHOTS);
-    add(CERTIFICATE_COMMENT, CERTIFICATE_INPUTS);
     text
 }
 
@@ -362,9 +366,9 @@ mod tests {
     #[test]
     fn configuration_is_valid_and_formatted_and_lists_all_members() {
         for (given, user, runner, lines) in [
-            (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 26),
-            (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 27),
-            (&["a=203.0.113.6,10.0.0.6"][..], None, Runner::Systemd, 37),
+            (&["a=root@10.0.0.6", "long=root@10.0.0.7"][..], Some("root"), Runner::Kubelet, 23),
+            (&["a.example=10.0.0.6", "b=fd00::7", "0=10.0.0.8"][..], None, Runner::Systemd, 28),
+            (&["a=203.0.113.6,10.0.0.6"][..], None, Runner::Systemd, 38),
         ] {
             let members = members(given);
             assert_eq!(user_of(&members).unwrap(), user);
