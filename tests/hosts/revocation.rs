@@ -1,6 +1,6 @@
 //! Real members reject a revoked certificate on both ports, and hosts log who changed them.
 
-use crate::cluster::combined_output;
+use crate::cluster::{combined_output, service_starts};
 use crate::guides::{APPLY, PLAN};
 use crate::lab::{self, HOSTS};
 use crate::workspace::{VERSION, Workspace};
@@ -18,6 +18,93 @@ for url in (f'https://{host}:{port}/version' for host in sys.argv[1:] for port i
     let output = python.current_dir(workspace.work().join(client)).output().unwrap();
     assert!(output.status.success(), "{}", combined_output(&output));
     combined_output(&output).matches("etcdserver").count()
+}
+
+/// A copy of a certificate and its key, such as a removed machine can keep.
+pub struct KeptCertificate {
+    /// The name and the PEM of each file that a client needs.
+    files: [(&'static str, String); 3],
+}
+
+impl KeptCertificate {
+    /// Copies `PATH.crt` and `PATH.key` from a host whose member runs under systemd.
+    pub fn of(host: &str, path: &str) -> KeptCertificate {
+        let read = |path: &str| lab::on(host, &format!("cat {path}"));
+        let files = [
+            ("ca.crt", read("/etc/etcd/ca.crt")),
+            ("tls.crt", read(&format!("{path}.crt"))),
+            ("tls.key", read(&format!("{path}.key"))),
+        ];
+        KeptCertificate { files }
+    }
+
+    /// Counts the client and peer ports of these members that accept the certificate.
+    ///
+    /// A peer port also compares a certificate's addresses with the source of the connection, so
+    /// the requests come from `host`.
+    pub fn open_ports_from(&self, host: &str, addresses: &[&str]) -> usize {
+        let mut script = "cd $(mktemp -d)\n".to_owned();
+        for (name, pem) in &self.files {
+            script += &format!("cat > {name} <<'END'\n{pem}END\n");
+        }
+        for address in addresses {
+            for port in [2379, 2380] {
+                script += &format!(
+                    "printf 'GET /version HTTP/1.0\\r\\n\\r\\n' | timeout 20 openssl s_client -quiet \
+                     -CAfile ca.crt -cert tls.crt -key tls.key {address}:{port} || true\n"
+                );
+            }
+        }
+        script += r#"rm -r "$PWD""#;
+        lab::on(host, &script).matches("etcdserver").count()
+    }
+}
+
+/// Replaces the member on h3, and then reinstalls h2.
+fn check_removal(workspace: &Workspace) {
+    const MEMBER: &str = "/etc/etcd/member";
+    let [(_, _, first), (_, _, second), (_, _, third)] = HOSTS;
+    workspace.with_inputs("revoke_on_removal = true");
+    workspace.run(&APPLY).expect_exit(0);
+    let earlier = KeptCertificate::of("h3", MEMBER);
+    let renew = r#"-replace=module.etcd.pki_certificate.member["infra2"]"#;
+    workspace.run(&[&APPLY[..], &[renew]].concat()).expect_exit(0);
+    let kept = [earlier, KeptCertificate::of("h3", MEMBER)];
+    let ports = |members: &[&str]| kept.each_ref().map(|it| it.open_ports_from("h3", members));
+    assert_eq!(ports(&[first, second]), [4, 4]);
+
+    let starts = ["h1", "h2"].map(service_starts);
+    let fourth = "10.77.0.14";
+    workspace.edit("infra2", "infra3");
+    workspace.edit(third, fourth);
+    let output = workspace.run(&APPLY).expect_exit(0).out;
+    assert!(output.contains("The old etcd certificates of infra2 are revoked"), "{output}");
+    assert_eq!(ports(&[first, second, fourth]), [0, 0]);
+    assert_eq!(["h1", "h2"].map(service_starts), starts);
+    let listed = workspace.run(&["cert", "list"]).expect_exit(0).out;
+    assert_eq!(listed.matches("revoked on infra0, infra1, infra3").count(), 2, "{listed}");
+    workspace.run(&PLAN).expect_exit(0);
+
+    let before = KeptCertificate::of("h2", MEMBER);
+    lab::lab(&["reset", "h2"]);
+    workspace.run(&APPLY).expect_exit(0);
+    let members = [first, second, fourth];
+    assert_eq!(before.open_ports_from("h2", &members), 0);
+    assert_eq!(KeptCertificate::of("h2", MEMBER).open_ports_from("h2", &members), 6);
+    assert_eq!(ports(&members), [0, 0]);
+    assert_eq!(service_starts("h1"), starts[0]);
+    workspace.run(&PLAN).expect_exit(0);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn replaced_machine_is_rejected_on_both_ports_without_a_restart() {
+    for version in [VERSION, "3.4.23", "3.5.36", "3.7.4"] {
+        if lab::is_wanted(version, version == VERSION) {
+            lab::reset();
+            check_removal(&Workspace::services(version));
+        }
+    }
 }
 
 /// Checks what etcd does with the CRL. With `rebuilds`, it also checks that new hosts get the CRL.

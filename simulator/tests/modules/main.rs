@@ -43,6 +43,7 @@ mod pki_layouts;
 mod quiet_plans;
 mod reconfiguration;
 mod releases;
+mod removed_machines;
 mod renewal;
 mod reseal;
 mod restartable;

@@ -49,6 +49,9 @@ fn review(plan: Option<&Plan>, diagnostics: &Diagnostics) -> Review {
     for step in plan.safeguards.before.iter().chain(&plan.safeguards.after) {
         lines.insert(format!("safeguard: {}", step.op));
     }
+    for update in &plan.revocations.updates {
+        lines.insert(format!("{} revokes {:?}", update.addr, update.added));
+    }
     lines.extend(plan.warnings.iter().map(|warning| format!("warning: {}", warning.summary)));
     let outputs = plan.outputs.iter().filter(|(_, output)| output.before != output.after);
     lines.extend(outputs.map(|(name, _)| format!("output {name}")));
@@ -88,12 +91,12 @@ impl Bench {
         (self.real_review(&inputs, &options).await, self.offline_review(&inputs, &options))
     }
 
-    async fn assert_no_changes_offline(&self, hcl: &str) {
+    pub(crate) async fn assert_no_changes_offline(&self, hcl: &str) {
         assert_eq!(self.both_reviews(hcl).await, (Review::new(), Review::new()));
     }
 
     /// Asserts that both plans are the same, and have a line with the `expected` text.
-    async fn assert_same_offline(&self, hcl: &str, expected: &str) {
+    pub(crate) async fn assert_same_offline(&self, hcl: &str, expected: &str) {
         let (real, offline) = self.both_reviews(hcl).await;
         let compared = compare(real, &offline);
         let review = compared.unwrap_or_else(|differences| panic!("{expected}: {differences}"));

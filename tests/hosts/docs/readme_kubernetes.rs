@@ -10,7 +10,9 @@ use regex::Regex;
 use super::reader::assert_contains;
 use super::shared_cluster::{Layout, SharedCluster};
 use super::{closed_network_kubernetes, encrypted_kubernetes, layout_kubernetes};
+use crate::cluster::service_starts;
 use crate::kubernetes::{until, wait_for_api_server};
+use crate::revocation::KeptCertificate;
 use crate::{judge, lab};
 
 /// The content of a Secret. That of the judge's Secret is also in the spec of its Jobs.
@@ -81,6 +83,13 @@ fn survives_a_power_cut(cluster: &mut SharedCluster) {
 
 fn replace_a_lost_machine(cluster: &mut SharedCluster) {
     cluster.reinstall(&["h5"]);
+    // Only the client ports count here, because a peer port accepts a certificate only from its
+    // own machine. `revocation.rs` covers the peer ports.
+    let kept = ["/etc/etcd/member", "/etc/kubernetes/pki/apiserver-etcd-client"]
+        .map(|path| KeptCertificate::of("h1", path));
+    let ports = |members: &[&str]| kept.each_ref().map(|it| it.open_ports_from("h2", members));
+    assert!(ports(&["10.77.0.12", "10.77.0.13"]).iter().all(|open| *open >= 2));
+    let starts = ["h2", "h3"].map(service_starts);
     cut_power();
     cluster.balance(&HOSTS);
     let proxy = lab::on("h2", "systemctl show --value -p MainPID quorate-api-proxy");
@@ -90,6 +99,8 @@ fn replace_a_lost_machine(cluster: &mut SharedCluster) {
         println!("{}", cluster.reader.run(apply));
     });
     assert_eq!(judge::kubectl("get nodes -o name"), "node/cp1\nnode/cp2\nnode/cp3\n");
+    assert_eq!(ports(&["10.77.0.12", "10.77.0.13", "10.77.0.15"]), [0, 0]);
+    assert_eq!(["h2", "h3"].map(service_starts), starts);
     let servers = lab::on("h2", "grep '^  server' /run/quorate-api-proxy/haproxy.cfg");
     assert!(servers.contains("10.77.0.15") && !servers.contains("10.77.0.11"), "{servers}");
     assert_eq!(lab::on("h2", "systemctl show --value -p MainPID quorate-api-proxy"), proxy);

@@ -186,6 +186,9 @@ async fn rejected_manifest_holds_up_no_replacement_and_no_restore() {
     let hcl = with_object(&replaced, "Typo");
     assert_fails(cluster.apply(&hcl).await, &["has no kind Typo"]);
     assert_eq!(cluster.simulation.node_names(), replaced);
+    // The failure has also put off the revocation, which the next apply begins with.
+    assert_fails(cluster.apply(&hcl).await, &["has no kind Typo"]);
+    assert_eq!(cluster.simulation.revoked_everywhere().unwrap().len(), 2);
     assert_eq!(cluster.bench.plan(&hcl).await.changes.len(), 1);
 
     for name in replaced {

@@ -9,6 +9,7 @@ mod node_plans;
 mod reboots;
 mod registration;
 mod removals;
+mod revocation;
 mod runtime;
 mod scale;
 mod shared;

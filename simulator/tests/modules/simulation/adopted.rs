@@ -158,14 +158,18 @@ impl Run {
 
     /// Configures again what is on the hosts but was not imported, before any other change.
     async fn manage_again(&mut self, previous: OptionalInputs) -> Result<(), String> {
-        let OptionalInputs { snapshots, clients, revoked_serials, .. } = previous;
+        let OptionalInputs { snapshots, clients, mut revoked_serials, revoke_on_removal, .. } =
+            previous;
+        // The new state does not know the removed machines, so the operator copies their numbers.
+        revoked_serials.extend(self.simulation.revoked_everywhere().unwrap_or_default());
         let discovered = self.desired.optional.clone();
-        let complete = OptionalInputs { snapshots, clients, revoked_serials, ..discovered };
+        let complete =
+            OptionalInputs { snapshots, clients, revoked_serials, revoke_on_removal, ..discovered };
         if complete == self.desired.optional || self.has_diverged_states {
             return Ok(());
         }
         self.log(format!("configure again: {complete:?}"));
-        if !complete.revoked_serials.is_empty() {
+        if complete.has_revocation_list() {
             self.desired.keep_existing_config.clear();
         }
         self.desired.optional = complete;

@@ -143,7 +143,7 @@ impl Desired {
         let may_stay = |name: &&String| {
             members.contains_key(*name)
                 && self.authorities.len() == 1
-                && self.optional.revoked_serials.is_empty()
+                && !self.optional.has_revocation_list()
                 && !has_release
         };
         let keep_existing_config: Vec<_> =

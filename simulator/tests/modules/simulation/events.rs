@@ -56,6 +56,7 @@ impl Run {
             13 if can_revoke => return self.revoke_certificate_in_use(rng).await,
             14 => return self.reuse_name_and_host(rng).await,
             15..18 => return self.bootstrap_member_by_hand(rng).await,
+            18 if can_revoke => self.switch_revoke_on_removal(),
             _ => return Ok(()),
         };
         self.log(edit);

@@ -22,9 +22,7 @@ impl Run {
         if !self.desired.keep_existing_config.is_empty() {
             return Ok(());
         }
-        if !self.simulation.revokes_exactly(&self.desired.optional.revoked_serials) {
-            return Err("the plan is empty, but the revocations differ".to_owned());
-        }
+        self.check_revocations()?;
         self.check_restriction()
     }
 

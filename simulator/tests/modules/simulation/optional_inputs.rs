@@ -48,6 +48,7 @@ pub(super) struct OptionalInputs {
     /// Whether `sans` has [`PEER_NAME`], as it must while the restriction is being turned off.
     pub has_peer_name_in_sans: bool,
     pub revoked_serials: BTreeSet<String>,
+    pub revoke_on_removal: bool,
 }
 
 impl OptionalInputs {
@@ -57,6 +58,7 @@ impl OptionalInputs {
             snapshots: (rng.below(3) == 0).then_some(SnapshotJob::DAILY),
             clients: (rng.below(3) == 0).then(|| rng.pick(&CLIENTS)),
             restrict_peers: rng.pick(&RESTRICTIONS),
+            revoke_on_removal: rng.below(2) == 0,
             ..OptionalInputs::default()
         }
     }
@@ -79,7 +81,15 @@ impl OptionalInputs {
             let serials: Vec<&String> = self.revoked_serials.iter().collect();
             lines.push(format!("revoked_serials = {serials:?}"));
         }
+        if self.revoke_on_removal {
+            lines.push("revoke_on_removal = true".to_owned());
+        }
         lines.join("\n ")
+    }
+
+    /// Returns true if the members have a revocation list.
+    pub fn has_revocation_list(&self) -> bool {
+        self.revoke_on_removal || !self.revoked_serials.is_empty()
     }
 
     /// Sets, changes or unsets `snapshots`, and returns a description.

@@ -8,6 +8,7 @@ use quorate_operations::backup::snapshot_file::Snapshot;
 use quorate_operations::registry;
 use quorate_operations::restore::{ClusterToRestore, Request};
 use quorate_providers::etcd::KnownMember;
+use quorate_providers::pki;
 use quorate_simulator::revision;
 
 use super::desired::{AUTHORITIES, DATA_DIRS, Layout, RELEASES};
@@ -122,6 +123,9 @@ impl Run {
                         Some(_) => Restriction::On,
                         None => Restriction::Off,
                     };
+                    let lists = state.values_of("pki_crl", &registry);
+                    desired.optional.revoke_on_removal = value.attr("peer-crl-file").is_some()
+                        && lists.iter().any(pki::revokes_on_removal);
                 }
                 "revoked_serials" => {
                     let serials = value.parts().filter_map(Value::as_str);

@@ -4,10 +4,15 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::NextStep;
 use quorate_engine::scope::PlanOptions;
+use quorate_engine::state::{State, rfc3339};
+use quorate_operations::clients::trusted_cas;
+use quorate_providers::tls::crl::Serial;
 
 use super::Rng;
 use super::coverage::Situation;
+use super::optional_inputs::OptionalInputs;
 use super::run::{FOREVER, Run};
+use crate::registry_with_builtins;
 
 /// The serial number of a client certificate that another tool issued.
 const FOREIGN_SERIAL: &str = "3f9c1a7be0d24c55";
@@ -22,6 +27,59 @@ impl Run {
         }
         self.revoke_former_certificates();
         "revoke all former certificates".to_owned()
+    }
+
+    pub fn switch_revoke_on_removal(&mut self) -> String {
+        self.revoke(BTreeSet::new());
+        let is_on = &mut self.desired.optional.revoke_on_removal;
+        *is_on = !*is_on;
+        format!("revoke_on_removal = {is_on}")
+    }
+
+    /// Checks the lists of a cluster whose plan is empty.
+    pub fn check_revocations(&self) -> Result<(), String> {
+        let OptionalInputs { revoked_serials, revoke_on_removal, .. } = &self.desired.optional;
+        let differ = || Err("the plan is empty, but the revocations differ".to_owned());
+        if !revoke_on_removal {
+            return if self.simulation.revokes_exactly(revoked_serials) {
+                Ok(())
+            } else {
+                differ()
+            };
+        }
+        let Some(revoked) = self.simulation.revoked_everywhere() else { return differ() };
+        let is_revoked =
+            |serial: &String| revoked.contains(&Serial::parse(serial).unwrap().to_string());
+        if !revoked_serials.iter().all(is_revoked) {
+            return differ();
+        }
+        match self.serials_of_removed_members().into_iter().find(|serial| !is_revoked(serial)) {
+            Some(serial) => Err(format!("a removed member's certificate is accepted | {serial}")),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the unexpired certificates from the current CAs that are recorded under the name of
+    /// no configured member.
+    fn serials_of_removed_members(&self) -> BTreeSet<String> {
+        let locked = self.bench.lock();
+        let state = locked.state();
+        let trusted = trusted_cas(state, &registry_with_builtins());
+        let mut serials = BTreeSet::new();
+        for issued in &state.certificates {
+            let is_removed = !state.objects.contains_key(&issued.name.parse().unwrap());
+            let is_accepted = issued.not_after >= rfc3339(self.bench.env.now)
+                && issued.issuer.as_ref().is_some_and(|ca| trusted.contains(&ca.fingerprint));
+            if is_removed && is_accepted && !issued.name.contains("apiserver_etcd_client") {
+                serials.insert(issued.serial.clone());
+            }
+        }
+        // An operator can take objects out of the state, or use another one.
+        if self.has_diverged_states {
+            BTreeSet::new()
+        } else {
+            &serials & &Self::former_serials_in(state)
+        }
     }
 
     pub fn revoke_former_certificates(&mut self) {
@@ -68,10 +126,13 @@ impl Run {
 
     /// Returns the serial numbers of the certificates that were renewed or removed.
     fn former_serials(&self) -> BTreeSet<String> {
-        let locked = self.bench.lock();
-        let issued = locked.state().certificates.iter();
+        Self::former_serials_in(self.bench.lock().state())
+    }
+
+    fn former_serials_in(state: &State) -> BTreeSet<String> {
+        let issued = state.certificates.iter();
         let mut serials: BTreeSet<String> = issued.map(|issued| issued.serial.clone()).collect();
-        for object in locked.state().objects.values() {
+        for object in state.objects.values() {
             let attributes = object.record.attributes();
             if let Some(serial) = attributes.get("serial").and_then(|serial| serial.as_str()) {
                 serials.remove(serial);
