@@ -1,7 +1,7 @@
 //! What the summary says about a new cluster in place of an order and a downtime: what can never
 //! change again, what happens to the hosts, and where the keys and the backups will be.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::quorum::ClusterCondition;
@@ -16,6 +16,7 @@ use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::access::is_flannel_of_init;
+use super::preparation;
 use super::schemas::is_member;
 use super::settings::{is_member_or_node, previous, text};
 use super::timeline::load_balancer;
@@ -43,7 +44,8 @@ impl Creation {
         if clusters.is_empty() && !creates_etcd {
             return None;
         }
-        let mut creation = Creation { hosts: preparation(plan), ..Creation::default() };
+        let mut creation =
+            Creation { hosts: preparation::of_new_cluster(plan), ..Creation::default() };
         let mut sealed = Vec::new();
         let mut new_cas = created(plan, "pki_ca");
         if new_cas.any(|ca| ca.attr("sealed_key").is_some_and(|key| !key.is_null())) {
@@ -172,35 +174,6 @@ fn order(plan: &Plan, cluster: &PlannedObject, creates_etcd: bool) -> String {
         }
     }
     format!("Prepare the hosts, {}", steps.join(", "))
-}
-
-/// Describes what is installed and set on the hosts, apart from etcd and Kubernetes.
-fn preparation(plan: &Plan) -> Vec<String> {
-    let mut software = Vec::new();
-    if let Some(runtime) = created(plan, "container_runtime").next() {
-        for (attribute, name) in
-            [("containerd", "containerd"), ("runc", "runc"), ("cni_plugins", "CNI plugins")]
-        {
-            let version = runtime.attr(attribute).and_then(|release| text(release, "version"));
-            software.extend(version.map(|version| format!("{name} {version}")));
-        }
-    }
-    let packages = created(plan, "host_package").flat_map(|it| attrs::texts(it, "names"));
-    software.extend(packages.collect::<BTreeSet<String>>());
-    let mut lines = Vec::new();
-    if !software.is_empty() {
-        lines.push(format!("Install {}", software.join(", ")));
-    }
-    if let Some(kernel) = created(plan, "host_kernel").next() {
-        let modules = count(attrs::texts(kernel, "modules").len(), "kernel module");
-        let sysctls = kernel.attr("sysctls").and_then(Value::entries).map_or(0, BTreeMap::len);
-        let mut line = format!("Load {modules}, set {}", count(sysctls, "sysctl"));
-        if kernel.attr("swap").and_then(Value::as_bool) == Some(false) {
-            line += ", and turn off swap";
-        }
-        lines.push(line);
-    }
-    lines
 }
 
 /// Says where the snapshot job keeps the backups.

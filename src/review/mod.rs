@@ -21,6 +21,7 @@ mod offline;
 mod overview;
 mod pem;
 mod pieces;
+mod preparation;
 mod recipients;
 mod removed_machines;
 mod rollback;

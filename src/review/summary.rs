@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::addr::{InstanceAddr, ModuleInstance};
 use quorate_engine::advice::{Help, Quorate, help};
-use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::EarlierData;
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind, Rollout};
 use quorate_engine::scope::Extent;
@@ -13,7 +13,6 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, UnitVerb};
 use quorate_operations::clients::locked_out;
 use quorate_providers::attrs;
-use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
@@ -25,12 +24,11 @@ use super::offline::Offline;
 use super::removed_machines::left_on_disk;
 use super::rollout;
 use super::schemas::is_member;
-use super::sections::host_of;
 use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
     Access, Overview, Rollback, RollbackKind, SealedKeys, Timeline, access, ca_rotation, data_loss,
-    earlier_data, folded, grouped, held_back, new_quorate,
+    earlier_data, folded, grouped, held_back, new_quorate, preparation,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -130,7 +128,7 @@ impl Summary {
         }
         let creation = Creation::of(plan, clusters.iter().any(ClusterSummary::is_new));
         let mut other_changes = lost_host_changes(plan);
-        let prepared = take_preparation(plan, &mut rest);
+        let prepared = preparation::take_changes(plan, &mut rest);
         // The field `Hosts` has the details of that.
         if creation.is_none() {
             other_changes.extend(prepared);
@@ -440,31 +438,6 @@ impl ClusterSummary {
             ("Changes", self.changes.iter().map(|change| change.description.clone()).collect()),
         ]
     }
-}
-
-/// Takes from `objects` those that prepare a host for the first time, or that undo its whole
-/// preparation, and describes them.
-fn take_preparation(plan: &Plan, objects: &mut Vec<&PlannedObject>) -> Vec<String> {
-    let is_preparation = |object: &PlannedObject| {
-        plan.builtin.contains_key(&object.addr)
-            && BuiltinBlock::of(&object.addr) == Some(BuiltinBlock::HostPreparation)
-    };
-    let mut lines = Vec::new();
-    for (action, lead) in [(Action::Create, "Prepare"), (Action::Delete, "Undo the preparation of")]
-    {
-        let preparation = plan.objects.iter().filter(|object| is_preparation(object));
-        let others = preparation.filter(|object| object.change.action() != action);
-        let partly_changed: BTreeSet<&str> = others.filter_map(host_of).collect();
-        let taken = objects.extract_if(.., |object| {
-            is_preparation(object)
-                && host_of(object).is_some_and(|host| !partly_changed.contains(host))
-        });
-        let names: BTreeSet<&str> = taken.filter_map(host_of).collect();
-        if !names.is_empty() {
-            lines.push(format!("{lead} {}: container runtime and kernel settings", some_of(names)));
-        }
-    }
-    lines
 }
 
 /// Returns true if there are members among `objects`, and all are on directory hosts.

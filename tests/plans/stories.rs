@@ -7,9 +7,13 @@ use quorate::review::Detail;
 use quorate::view::notice::Origin;
 use quorate::view::{ViewOptions, html, markdown, plan};
 use quorate_engine::scope::{Goal, PlanOptions};
+use quorate_engine::value::Value;
+use quorate_simulator::API_SERVER;
 use quorate_transport::fake::HostFault;
 use regex::{Captures, Regex};
+use serde_json::json;
 
+use crate::cluster::facts;
 use crate::golden;
 use crate::readme_cluster::*;
 use crate::running::{NOW, SimulatedCluster};
@@ -101,6 +105,29 @@ async fn interrupted_upgrade_offers_no_way_back_and_blames_nobody_else() {
     let plan = cluster.plan(&upgraded, Goal::Converge, NOW).await;
     assert!(!plan.contains("outside of Quorate"), "{plan}");
     golden("story-upgrade-resumed", &summary(&cluster, &[NEXT_MINOR]).await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn upgrade_that_kubeadm_refuses_offers_the_old_version_in_its_error_and_in_the_next_plan() {
+    let upgraded = hcl(&[NEXT_MINOR]);
+    let rehearsal = SimulatedCluster::of_readme(&[]).await;
+    rehearsal.fakes[0].world().done.clear();
+    rehearsal.apply(&upgraded).await;
+    let steps = rehearsal.fakes[0].world().done.clone();
+    let kubeadm = steps.iter().position(|op| op.to_string().contains("upgrade apply")).unwrap();
+
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    cluster.fakes[0].fault(kubeadm, HostFault::Fail);
+    let failed = Box::pin(cluster.run(&upgraded, Goal::Converge, NOW, true)).await;
+    let offer = r#"set `kubernetes_version` back to "1.36.8""#;
+    let (_, error) = &failed.outcome.unwrap().failed[0];
+    assert!(error.help.as_ref().unwrap().plain().contains(offer), "{error:?}");
+    let rollback = &cluster.summary(&upgraded).await["rollback"];
+    assert!(rollback["description"][1].as_str().unwrap().ends_with(offer), "{rollback}");
+    assert_eq!(rollback["point_of_no_return"], 1);
+
+    cluster.apply(&hcl(&[])).await;
+    assert!(cluster.planned(&hcl(&[])).await.is_no_op());
 }
 
 #[tokio::test(start_paused = true)]
@@ -283,5 +310,105 @@ async fn moved_data_and_a_dropped_manifest_are_named() {
     ] {
         let text = summary(&cluster, &[edit]).await;
         assert!(text.contains(change), "{text}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn runtime_that_is_no_longer_declared_stays() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    let undeclared = ["containerd_version", "runc_version", "cni_plugins_version"];
+    let summary = cluster.summary(&hcl(&undeclared.map(|input| (input, "#")))).await;
+    let line = "Stop managing the container runtime of cp0, cp1, cp2, which stays";
+    assert_eq!(summary["other_changes"], json!([line]));
+}
+
+#[tokio::test(start_paused = true)]
+async fn runtime_is_not_announced_for_a_machine_that_has_its_own() {
+    let cluster = SimulatedCluster::fresh();
+    let software = async || cluster.summary(&hcl(&[])).await["creation"]["hosts"][0].clone();
+    let give_runtime = |index: usize, name: &str| {
+        let mut installed = facts(name).entries().unwrap().clone();
+        installed.insert("has_container_runtime".into(), true.into());
+        cluster.fakes[index].world().facts = Some(Value::object(installed));
+    };
+    give_runtime(0, "cp0");
+    let mixed = "Install containerd 2.3.8 (not on cp0), runc 1.6.1 (not on cp0), CNI plugins \
+                 1.10.0, haproxy";
+    assert_eq!(software().await, mixed);
+    give_runtime(1, "cp1");
+    give_runtime(2, "cp2");
+    assert_eq!(software().await, "Install CNI plugins 1.10.0, haproxy");
+
+    cluster.apply(&hcl(&[])).await;
+    give_runtime(4, "w0");
+    let prepared = "Prepare w0: tools for the pod network and kernel settings";
+    assert_eq!(cluster.summary(&hcl(&[WORKER])).await["other_changes"], json!([prepared]));
+}
+
+/// Returns each reported change of a node as `name action status reason`.
+async fn reports(cluster: &SimulatedCluster, edits: &[Edit]) -> Vec<String> {
+    let summary = cluster.summary(&hcl(edits)).await;
+    let mut lines = Vec::new();
+    for node in summary["kubernetes"][0]["nodes"].as_array().unwrap() {
+        for change in node["changes"].as_array().unwrap() {
+            let words = [&node["name"], &change["action"], &change["status"], &change["reason"]];
+            lines.push(Vec::from_iter(words.iter().filter_map(|word| word.as_str())).join(" "));
+        }
+    }
+    lines
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_node_is_reported_as_planned_resumed_or_waiting() {
+    let new = reports(&SimulatedCluster::fresh(), &[]).await;
+    assert_eq!(
+        new,
+        ["cp0 create planned", "cp0 add planned", "cp1 add planned", "cp2 add planned"]
+    );
+
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    assert_eq!(reports(&cluster, &[]).await, [""; 0]);
+    assert_eq!(reports(&cluster, &[WORKER]).await, ["w0 add planned"]);
+    let replaced =
+        ["cp0 remove planned", "cp1 restart planned", "cp2 restart planned", "cp3 add planned"];
+    assert_eq!(reports(&cluster, &[REPLACED]).await, replaced);
+
+    cluster.fakes[2].fault(30, HostFault::Drop);
+    Box::pin(cluster.run(&hcl(&[NEXT_MINOR]), Goal::Converge, NOW, true)).await;
+    let resumed = [
+        "cp0 upgrade_kubelet resumed",
+        "cp1 upgrade_kubelet resumed",
+        "cp2 upgrade_control_plane resumed",
+        "cp2 upgrade_kubelet resumed",
+    ];
+    assert_eq!(reports(&cluster, &[NEXT_MINOR]).await, resumed);
+
+    cluster.fakes[2].fault(0, HostFault::Unreachable);
+    let waiting = [
+        "cp0 upgrade_kubelet waiting control_plane_incomplete",
+        "cp1 upgrade_kubelet waiting control_plane_incomplete",
+        "cp2 unknown waiting host_missing",
+    ];
+    assert_eq!(reports(&cluster, &[NEXT_MINOR]).await, waiting);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stopped_node_is_held_back_in_every_view() {
+    let cluster = SimulatedCluster::of_readme(&[]).await;
+    cluster.fakes[2].world().files.remove(API_SERVER);
+    let unrelated = [("keep = 7", "keep = 9")];
+    assert!(reports(&cluster, &unrelated).await.contains(&"cp2 unknown waiting stopped".to_owned()));
+
+    let plan = cluster.planned(&hcl(&unrelated)).await;
+    assert!(!plan.is_complete());
+    let mut page = Vec::new();
+    html::render(&plan, &Origin::default(), &[], &mut page).unwrap();
+    for view in [
+        summary(&cluster, &unrelated).await,
+        markdown::render(&[(&plan).into()], markdown::COMMENT_LIMIT),
+        String::from_utf8(page).unwrap(),
+        cluster.summary(&hcl(&unrelated)).await["held_back"].to_string(),
+    ] {
+        assert!(view.contains("This plan does not change cp2"), "{view}");
     }
 }

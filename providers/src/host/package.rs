@@ -68,6 +68,19 @@ pub struct HostPackage {
     pub lint: fn(&str, &str) -> Option<Finding>,
 }
 
+/// Returns the names of the packages that the change of a `host_package` installs.
+pub fn installed_names(planned: &Planned) -> Vec<String> {
+    let mut names = Vec::new();
+    for step in &planned.steps {
+        let Op::InstallPackages { packages } = &step.op else { continue };
+        for package in packages {
+            let (name, _pinned_version) = package.split_once('=').unwrap_or((package, ""));
+            names.push(name.to_owned());
+        }
+    }
+    names
+}
+
 static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
     let doc = "Packages that are installed on a host with apt or dnf.";
     Schema::new("host_package", 0, doc, [Packages::schema(), KeepExistingConfig::schema()].concat())

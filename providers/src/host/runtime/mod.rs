@@ -12,6 +12,7 @@ mod layout;
 mod plan;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::LazyLock;
 
 use quorate_engine::provider::schema::Schema;
@@ -221,6 +222,46 @@ pub fn uploads(object: &Value) -> Vec<Upload> {
         }
     }
     uploads
+}
+
+/// A release that a host gets, such as `runc 1.6.1`.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InstalledRelease {
+    /// A version of containerd.
+    Containerd(String),
+    /// A version of runc.
+    Runc(String),
+    /// A version of the CNI plugins.
+    CniPlugins(String),
+}
+
+impl fmt::Display for InstalledRelease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            InstalledRelease::Containerd(version) => write!(f, "containerd {version}"),
+            InstalledRelease::Runc(version) => write!(f, "runc {version}"),
+            InstalledRelease::CniPlugins(version) => write!(f, "CNI plugins {version}"),
+        }
+    }
+}
+
+/// Returns the releases from which the change of a `container_runtime` gives its host a binary.
+pub fn installed_releases(planned: &Planned) -> Vec<InstalledRelease> {
+    let is_written = |path: &String| {
+        let mut ops = planned.steps.iter().map(|step| &step.op);
+        ops.any(|op| matches!(op, Op::WriteFile { path: written, .. } if written == path))
+    };
+    let installed_version = |release: Option<Release>| {
+        let release = release?;
+        release.digests().keys().any(is_written).then_some(release.version)
+    };
+    let runtime = Runtime::of(&planned.after);
+    let releases = [
+        installed_version(runtime.containerd()).map(InstalledRelease::Containerd),
+        installed_version(runtime.runc()).map(InstalledRelease::Runc),
+        installed_version(runtime.cni_plugins()).map(InstalledRelease::CniPlugins),
+    ];
+    releases.into_iter().flatten().collect()
 }
 
 /// Returns the version of containerd in a `container_runtime`, unless that is the user's runtime.
