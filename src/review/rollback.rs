@@ -13,6 +13,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::etcd::EtcdRelease;
+use quorate_providers::kube_formats::taint::Taint;
 use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::manifest;
@@ -46,7 +47,7 @@ pub enum RollbackKind {
     Revert,
     /// It takes another command, or more than a revert.
     Manual,
-    /// No test has reverted such a change.
+    /// A revert may not be enough.
     Unknown,
     /// Only a backup leads back, and loses what was written since.
     Impossible,
@@ -124,7 +125,7 @@ impl Verdicts {
             RollbackKind::Impossible
         } else if !self.untested.is_empty() {
             let untested = some_of(&self.untested);
-            description.push(format!("Unknown: no test covers a revert of {untested}").into());
+            description.push(format!("Unknown: a revert may not undo {untested}").into());
             description.append(&mut self.manual);
             RollbackKind::Unknown
         } else if !self.manual.is_empty() {
@@ -297,6 +298,13 @@ impl Review<'_> {
             return;
         }
         for setting in comparison.settings.iter().filter(|setting| !is_repair(object, setting)) {
+            if let Some(taint) = removed_evicting_taint(setting) {
+                let how = format!(
+                    "A running node cannot get {taint} back. Remove the node, and add it again"
+                );
+                self.verdicts.manual.push(how.into());
+                continue;
+            }
             let is_proven = self.is_proven(comparison, setting);
             self.verdicts.prove_if(is_proven, setting.name());
         }
@@ -312,6 +320,7 @@ impl Review<'_> {
             (_, "extra_args") if setting.key == "wal-dir" => false,
             (_, "extra_args" | "extra_envs" | "unit_settings") => is_routine(comparison, setting),
             (_, "cluster_configuration" | "kubelet_configuration" | "control_plane_files") => true,
+            (_, "taints") => true,
             // Once Secrets are encrypted, the list of keys cannot become empty again.
             (_, "encryption_keys") => setting.old.is_some(),
             ("kubeadm_cluster" | "kubeadm_node", "kubernetes_version" | "emulating_version") => {
@@ -330,6 +339,15 @@ impl Review<'_> {
             _ => false,
         }
     }
+}
+
+/// Returns a taint that a node loses, and that a revert would be refused for.
+fn removed_evicting_taint(setting: &Setting) -> Option<&str> {
+    if setting.attribute != "taints" {
+        return None;
+    }
+    let evicts = |text: &&str| text.parse::<Taint>().is_ok_and(|taint| taint.evicts());
+    setting.elements()?.removed.into_iter().find(evicts)
 }
 
 /// Returns true if a setting only returns to the value that the state has.

@@ -40,7 +40,8 @@ fn is_history(line: &str) -> bool {
 #[derive(Debug, PartialEq)]
 struct Cluster {
     voters: Vec<String>,
-    nodes: Vec<String>,
+    /// The taints of each node.
+    nodes: BTreeMap<String, serde_json::Value>,
     /// The lines of each file, by host and path.
     files: BTreeMap<(usize, String), Vec<String>>,
 }
@@ -59,7 +60,13 @@ impl Cluster {
         }
         let mut voters = simulated.simulation.voters();
         voters.sort();
-        Cluster { voters, nodes: simulated.simulation.node_names(), files }
+        let mut taints = simulated.simulation.workload(|workload| workload.taints.clone());
+        let mut nodes = BTreeMap::new();
+        for name in simulated.simulation.node_names() {
+            let own = taints.remove(&name).unwrap_or_default();
+            nodes.insert(name, own);
+        }
+        Cluster { voters, nodes, files }
     }
 
     /// Lists the files that differ, each with the first line that does.
@@ -162,6 +169,21 @@ async fn firewall_for_vxlan() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn taints_unless_one_that_evicts_is_removed() {
+    let untainted = "taints = []";
+    let changes: [&[Edit]; 2] =
+        [&[(untainted, r#"taints = ["a=b:NoSchedule"]"#)], &[(untainted, "taints = null")]];
+    assert_reverts(&[], &changes).await;
+
+    let evicting = (untainted, r#"taints = ["a=b:NoExecute"]"#);
+    let cluster = SimulatedCluster::of_readme(&[evicting]).await;
+    let rollback = &cluster.summary(&hcl(&[])).await["rollback"];
+    assert_eq!(rollback["kind"], "manual");
+    let how = "A running node cannot get a=b:NoExecute back. Remove the node, and add it again";
+    assert_eq!(rollback["description"], serde_json::json!([how]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn later_steps_of_a_key_rotation() {
     let changes: [&[Edit]; 2] =
         [&[(SECOND_KEY.1, SECOND_KEY_FIRST.1)], &[(SECOND_KEY.1, SECOND_KEY.0)]];
@@ -187,7 +209,6 @@ async fn no_other_change_is_promised_a_revert() {
         (("verbs: [patch]", "verbs: [get, patch]"), "manual"),
         ((r#""2.3.8""#, r#""2.4.3""#), "unknown"),
         (("/var/lib/quorate-etcd", "/var/lib/other-etcd"), "unknown"),
-        (("taints = []", r#"taints = ["a=b:NoSchedule"]"#), "unknown"),
     ] {
         let summary = cluster.summary(&hcl(&[edit])).await;
         assert_eq!(summary["rollback"]["kind"], kind, "{edit:?}: {summary:#}");

@@ -43,7 +43,7 @@ impl Taint {
     }
 
     /// Returns true if the taint also deletes running pods.
-    pub(crate) fn evicts(&self) -> bool {
+    pub fn evicts(&self) -> bool {
         self.effect == Effect::NoExecute
     }
 
