@@ -12,6 +12,8 @@ const MEMBERS: &str = r#"
   members            = { a = "10.0.0.6", b = "10.0.0.7", c = "10.0.0.8" }
 "#;
 
+const SERVER_CERTIFICATE: &str = "/etc/kubernetes/pki/etcd/server.crt";
+
 fn module(name: &str, inputs: &str) -> String {
     format!("module \"{name}\" {{{MEMBERS}{inputs}}}\n")
 }
@@ -220,4 +222,25 @@ fn sensitive_copy_command_is_not_kept_as_an_old_value() {
     dir.write("main.hcl", &with(6));
     let plan = unwrapped(&dir, &["plan"]);
     assert!(plan.contains("the oldest 1 of up to 7") && !plan.contains("hunter2"), "{plan}");
+}
+
+#[test]
+fn imported_certificate_lists_only_the_names_that_change() {
+    let with_name = |name: &str| module("etcd", &format!("sans = [\"10.0.0.13\", \"{name}\"]\n"));
+    let dir = Directory::applied(&with_name("old.example"));
+    let address = r#"module.etcd.pki_certificate.server["a"]"#;
+    dir.quorate(&["state", "rm", address]);
+    let import = format!("import {{\nto = {address}\nid = \"{SERVER_CERTIFICATE}\"\n}}\n");
+    dir.write("main.hcl", &(with_name("new.example") + &import));
+    let printed = dir.quorate(&["plan", "-out=p"]);
+    assert!(printed.contains("1 to import"), "{printed}");
+    let plan: serde_json::Value =
+        serde_json::from_str(&dir.quorate(&["show", "-json", "p"])).unwrap();
+    let access = plan["summary"]["access"].as_array().unwrap();
+    let lines = Vec::from_iter(access.iter().map(|line| line["description"].as_str().unwrap()));
+    let expected = [
+        "Certificates are also valid for new.example",
+        "New certificates are not valid for old.example",
+    ];
+    assert_eq!(lines, expected);
 }

@@ -7,6 +7,7 @@
 mod certificates;
 mod firewall;
 mod hosts;
+mod imported_names;
 mod initial;
 mod listeners;
 mod manifests;

@@ -5,8 +5,8 @@ use quorate_engine::plan::Plan;
 use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::tls::crl::Serial;
 
-use super::Access;
 use super::AccessKind::{self, *};
+use super::{Access, imported_names};
 use crate::review::schemas::is_member;
 use crate::review::settings::{Comparison, Elements, Setting, text};
 
@@ -25,6 +25,11 @@ pub fn of(plan: &Plan, comparison: &Comparison<'_>, setting: &Setting) -> Vec<Ac
 /// Describes each element that a list gains or loses.
 fn of_list(plan: &Plan, comparison: &Comparison<'_>, setting: &Setting) -> Option<Vec<Access>> {
     let Elements { mut added, mut removed } = setting.elements()?;
+    let of_import = imported_names::changes(comparison, setting);
+    if let Some(names) = &of_import {
+        added = names.added.iter().map(String::as_str).collect();
+        removed = names.removed.iter().map(String::as_str).collect();
+    }
     let (kind, gains, loses) = match setting.attribute.as_str() {
         "revoked_serials" => return Some(revocations(plan, &added, &removed)),
         "recipients" => (
