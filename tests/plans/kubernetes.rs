@@ -259,3 +259,17 @@ async fn settings_that_adopt_shows_are_those_that_affect_security() {
     let lines = kubernetes_access(&made.planning.unwrap().plan);
     golden("kubernetes-adopted-settings", &(lines.join("\n") + "\n"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn new_worker_has_no_old_values() {
+    let only_w0 = r#", w1 = "10.0.1.4", w2 = "10.0.1.5""#;
+    let of_w0 = r#"w0 = { taints = ["gpu:NoSchedule"], kubelet_flags = { max-pods = 50 } }"#;
+    let registered = |entries: &str| hcl(&format!("node_registration = {{ {entries} }}"));
+    let cluster = running(&registered(of_w0).replace(only_w0, "")).await;
+    let added = registered(&format!("{of_w0}, w2 = {{ kubelet_flags = {{ max-pods = 9 }} }}"));
+    let summary = cluster.summary(&added).await;
+    let access = summary["access"].as_array().unwrap().iter();
+    let settings = access.filter(|line| line["kind"] == "kubernetes");
+    let expected = r#"Kubernetes, kubelet_flags.max-pods: (unset) -> "9" (on w2)"#;
+    assert_eq!(Vec::from_iter(settings.map(|line| &line["description"])), [expected]);
+}

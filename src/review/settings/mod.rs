@@ -74,6 +74,9 @@ impl<'p> Comparison<'p> {
                 follows_machines: false,
             };
             let mut settings = comparison.own_attributes(&members);
+            if comparison.is_new() && comparison.kind() == "kubeadm_join" {
+                settings = without_old_values(settings);
+            }
             let (followed, own): (Vec<Setting>, Vec<Setting>) =
                 comparison.module_inputs(plan).into_iter().partition(|it| members.explain(it));
             settings.extend(own);
@@ -176,6 +179,13 @@ impl<'p> Comparison<'p> {
         }
         settings
     }
+}
+
+/// Keeps what a new node declares. The nodes of a cluster differ on purpose, so the taints and the
+/// flags of another one are not something that this one loses.
+fn without_old_values(settings: Vec<Setting>) -> Vec<Setting> {
+    let declared = settings.into_iter().filter(|setting| setting.new.is_some());
+    declared.map(|setting| Setting { old: None, ..setting }).collect()
 }
 
 /// Returns a string attribute, unless it is sensitive.
