@@ -31,6 +31,7 @@ use super::known_files::KnownFiles;
 use super::sh;
 
 pub use self::formats::environment::parse_environment_file;
+pub use self::start::is_set_by_kubelet_flag;
 
 /// The preamble of every script, which sets the locale and `PATH`.
 pub const HEAD: &str = include_str!("head.sh");

@@ -1,6 +1,6 @@
 //! The address, the taints and the kubelet flags of nodes.
 
-use quorate_engine::world::{EffectRequirement, Requirement};
+use quorate_engine::world::{EffectRequirement, KubeletSetting, Requirement};
 use serde_json::json;
 
 use super::{Cluster, NONE, assert_fails, descriptions, without};
@@ -150,4 +150,26 @@ async fn worker_cannot_have_a_taint_removed() {
     cluster.host("worker0").put(FLAGS, 0o644, flags);
     assert_eq!(cluster.bench.apply(&without(&[])).await.changes.len(), 1);
     cluster.simulation.workload(|workload| assert_eq!(workload.taints["worker0"], taints));
+}
+
+#[tokio::test(start_paused = true)]
+async fn declared_flag_takes_precedence_over_the_settings_of_all_kubelets() {
+    let hcl = registered("worker0 = { kubelet_flags = { max-pods = 50 } }");
+    let cluster = Cluster::create(&hcl).await;
+    let file = "/var/lib/kubelet/config.yaml";
+    let setting = KubeletSetting { file: file.into(), field: "maxPods".into(), value: "80".into() };
+    for requirement in [EffectRequirement::KubeletHas, EffectRequirement::KubeletWouldHave] {
+        let unmet = Requirement::InEffect(requirement(setting.clone()));
+        let reason = "the kubelet's flag --max-pods overrides maxPods";
+        cluster.host("worker0").world().unmet.insert(unmet, reason);
+    }
+    let hcl = hcl.replace(
+        "node_registration",
+        "kubelet_configuration = { maxPods = 80 }\nnode_registration",
+    );
+    assert!(cluster.bench.apply(&hcl).await.is_complete);
+    assert!(read(&cluster.host("worker0"), file).contains("maxPods: 80"));
+    let planned = cluster.bench.plan(&hcl).await;
+    assert_eq!(planned.changes, NONE);
+    assert!(!text(&planned.diagnostics).contains("overrid"), "{}", text(&planned.diagnostics));
 }

@@ -49,6 +49,11 @@ pub(super) fn find(kubelet: &Kubelet<'_>, setting: &KubeletSetting) -> Option<St
     Some(format!("the kubelet's --config does not name {file}, which has {field}"))
 }
 
+/// Returns true if one of the kubelet's `arguments` takes precedence over a field of its file.
+pub fn is_set_by_kubelet_flag(arguments: &[String], field: &str) -> bool {
+    in_flags(arguments, field).is_some()
+}
+
 fn differs(given: &str, wanted: &str) -> bool {
     !given.replace(' ', "").eq_ignore_ascii_case(&wanted.replace(' ', ""))
 }

@@ -21,6 +21,7 @@ use quorate_engine::world::StartRequirement;
 
 pub(crate) use self::in_effect::not_in_effect;
 pub(crate) use self::inspection::Inspection;
+pub use self::kubelet_overrides::is_set_by_kubelet_flag;
 pub(crate) use self::pod_steps::PodSettings;
 use self::unit::Unit;
 

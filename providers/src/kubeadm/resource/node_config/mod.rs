@@ -29,6 +29,7 @@ use quorate_engine::provider::{
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
+use quorate_transport::script::is_set_by_kubelet_flag;
 
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -40,6 +41,7 @@ use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
+use crate::kubeadm::spec::registration::KubeletFlags;
 use crate::{attrs, import_id, rules};
 
 pub(crate) use self::waits::unless_crashing;
@@ -72,6 +74,9 @@ attributes! {
         optional binary_checksums: Given<Option<BTreeMap<String, String>>> = None,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
         optional cri_socket: Option<String> = None,
+        /// The `kubelet_flags` of the node's `kubeadm_join`. As in the kubelet, they take
+        /// precedence over `kubelet_configuration`.
+        optional kubelet_flags: Option<KubeletFlags> [write_only()] = None,
         /// The `kubeadm_cluster`, which has the secrets of any declared encryption keys.
         optional cluster: Given<Option<Value>> [write_only().may_be_sensitive()] = None,
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.
@@ -84,6 +89,16 @@ attributes! {
         computed condition: Option<NodeCondition> [volatile()],
         /// The configured settings as JSON, which a refresh has kubeadm check.
         computed queried: Option<String> [volatile()],
+    }
+}
+
+impl NodeAttrs {
+    /// Returns true if a declared flag gives this node its own value for a field of the kubelet's
+    /// configuration, which all nodes share. That is no override by somebody else.
+    fn has_flag_for(&self, field: &str) -> bool {
+        let flags = self.kubelet_flags.iter().flatten();
+        let arguments = Vec::from_iter(flags.map(|(name, value)| format!("--{name}={value}")));
+        is_set_by_kubelet_flag(&arguments, field)
     }
 }
 

@@ -59,6 +59,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         is_renewal_only,
         emulations: emulations(request, is_renewal_only),
     };
+    case.condition.effect.overridden.retain(|field, _| !case.node.has_flag_for(field));
     // The refresh of a replaced object has read the old host.
     let running = if request.replaced.is_some() { None } else { seen.running() };
     let local_etcd = if case.node.stacked == Some(true) { seen.local_etcd() } else { None };

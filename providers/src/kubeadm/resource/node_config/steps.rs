@@ -189,7 +189,8 @@ impl Procedure<'_> {
         }
         if self.work.restarts_kubelet {
             steps.extend(self.restart_kubelet(self.wanted));
-            let kubelet_settings = self.wanted.kubelet_fields_since(self.recorded);
+            let mut kubelet_settings = self.wanted.kubelet_fields_since(self.recorded);
+            kubelet_settings.retain(|field, _| !self.node.has_flag_for(field));
             steps.push(Expected { programs: Programs::kubelet(), kubelet_settings }.wait(host));
             steps.extend(self.until_api_server_has_survived());
             steps.extend(self.gate_after_kubelet());
