@@ -10,7 +10,7 @@ use quorate_engine::apply::{
     Outcome, Rejection, Revalidated, Run, Stop as StopSignal, apply, revalidate,
 };
 use quorate_engine::diag::{Diagnostic, Diagnostics, ErrorKind, Fault};
-use quorate_engine::observe::refresh_remarks;
+use quorate_engine::observe::{refresh_remarks, settled_remarks};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::{Plan, Planning, Schedule};
 use quorate_engine::preflight::certificate_start::LaggingHost;
@@ -302,9 +302,10 @@ impl Work<'_> {
         let is_destroy = plan.plan().options.goal == Goal::Destroy;
         context.diagnostics.extend_with(plan.plan().options.post_apply_warning());
         let changed: BTreeSet<_> = plan.plan().changed_hosts().into_iter().cloned().collect();
+        let restarts_nodes = plan.plan().disruptions.iter().any(|turn| turn.cluster.is_some());
         let (mut outcome, mut condition) = runtime.block_on(async {
             let (outcome, backups) = self.apply_with_backups(context, plan, locked, args).await;
-            self.refresh_findings(context, observed, locked, &outcome).await;
+            self.refresh_findings(context, observed, locked, &outcome, restarts_nodes).await;
             let hosts = &self.session.hosts;
             let is_ok = outcome.is_complete();
             let state = locked.state();
@@ -403,6 +404,7 @@ impl Work<'_> {
         observed: &Observed,
         locked: &LockedState,
         outcome: &Outcome,
+        restarts_nodes: bool,
     ) {
         if outcome.interrupted {
             return;
@@ -411,7 +413,14 @@ impl Work<'_> {
             return;
         }
         let Session { inputs, hosts, .. } = self.session;
-        let current = refresh_remarks(inputs, locked.state(), observed, &**hosts).await;
+        let current = if restarts_nodes && outcome.is_complete() {
+            tokio::select! {
+                () = self.interrupts.stopped() => return,
+                current = settled_remarks(inputs, locked.state(), observed, &**hosts) => current,
+            }
+        } else {
+            refresh_remarks(inputs, locked.state(), observed, &**hosts).await
+        };
         // A finding that persists is reported only once.
         context.diagnostics.retain(|diagnostic| !current.contains(diagnostic));
         if outcome.is_complete() {

@@ -51,6 +51,8 @@ pub enum ErrorKind {
     InconsistentData,
     /// Kubernetes does not work.
     KubernetesDown,
+    /// A node or a component is not ready, as it also is while it starts.
+    NotReady,
     /// A plan skips a worker, because what that worker reports would have refused the plan.
     WorkerLeftOut,
 }

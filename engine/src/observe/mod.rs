@@ -3,7 +3,7 @@
 //! This module has read-only access to the hosts. There is no `-refresh=false`, because the state
 //! does not know which members have data, or which API servers have started since the last apply.
 
-#![expect(clippy::disallowed_methods, reason = "events report the duration of each host query")]
+#![expect(clippy::disallowed_methods, reason = "queries and waits are timed")]
 
 mod destination;
 pub(crate) mod findings;
@@ -16,7 +16,7 @@ mod shared_round_trips;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use std::vec::IntoIter;
 
 use findings::inspect;
@@ -26,7 +26,7 @@ use self::members::ConfiguredMembers;
 use self::shared_round_trips::SharedRoundTrips;
 use crate::addr::{InstanceAddr, Mode};
 use crate::config_graph::ConfigGraph;
-use crate::diag::{Diagnostic, Diagnostics, Reported};
+use crate::diag::{Diagnostic, Diagnostics, ErrorKind, Reported};
 use crate::evaluation::{Configured, Inputs};
 use crate::event::{Event, Events, IgnoreEvents};
 use crate::observed::Observed;
@@ -39,7 +39,12 @@ use crate::scope::{Desired, Goal, PlanOptions, Targeting};
 use crate::state::refactor::{Prior, RemovedModules, reinstated, renamed};
 use crate::state::{State, reconnected};
 use crate::value::Value;
+use crate::world::timeout::scaled;
 use crate::world::{Ask, FailureEffect, Host, Look, Query, Reply, WorldError, join_all};
+
+/// How long a node or a component may take to become ready after an apply, before that is reported.
+const START_LIMIT: Duration = Duration::from_secs(60);
+const START_INTERVAL: Duration = Duration::from_secs(3);
 
 pub(crate) use self::members::probe_of;
 pub(crate) use self::probes::{probe_again, probe_in_place, probe_skipped_peers};
@@ -316,6 +321,30 @@ pub async fn refresh_remarks(
     }
     remarks.extend(findings.into_iter().map(|(_, finding)| finding));
     remarks
+}
+
+/// Like [`refresh_remarks`], after an apply that has restarted or joined nodes.
+///
+/// A renewal and a join end before everything that they have started is ready, and one observation
+/// cannot tell a slow start from a failure. So a new finding of that kind counts only if it lasts.
+pub async fn settled_remarks(
+    inputs: &Inputs,
+    state: &State,
+    before: &Observed,
+    look: &dyn Look,
+) -> Vec<Diagnostic> {
+    let may_pass = |remark: &Diagnostic| {
+        matches!(remark.kind, Some(ErrorKind::NotReady | ErrorKind::KubernetesDown))
+            && before.remarks.iter().all(|(_, earlier)| earlier != remark)
+    };
+    let started = tokio::time::Instant::now();
+    loop {
+        let remarks = refresh_remarks(inputs, state, before, look).await;
+        if !remarks.iter().any(may_pass) || started.elapsed() >= scaled(START_LIMIT) {
+            return remarks;
+        }
+        tokio::time::sleep(START_INTERVAL).await;
+    }
 }
 
 /// Returns the hosts that data sources query, or all queried hosts for a state-only plan.

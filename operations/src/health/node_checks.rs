@@ -86,7 +86,8 @@ pub(super) fn api_server_not_ready(view: &View<'_>) -> Vec<Problem> {
         };
         let faults: Vec<Fault> = cluster.nodes.iter().filter_map(fault).collect();
         let detail = describe(&faults, |names| format!("The API server of {names} is not ready"))?;
-        Some(Problem::new("API server not ready", detail, component_help(cluster, &faults)))
+        let help = component_help(cluster, &faults);
+        Some(Problem::new("API server not ready", detail, help).of_kind(ErrorKind::NotReady))
     })
 }
 
@@ -106,7 +107,8 @@ pub(super) fn component_not_ready(view: &View<'_>) -> Vec<Problem> {
         }
         let detail = describe(&faults, str::to_owned)?;
         let help = component_help(cluster, &faults);
-        Some(Problem::new("Control plane component not ready", detail, help))
+        let problem = Problem::new("Control plane component not ready", detail, help);
+        Some(problem.of_kind(ErrorKind::NotReady))
     })
 }
 
@@ -153,7 +155,7 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                 Quorate::Status.with(Argument::Host("HOST".into()))
             )
         };
-        Some(Problem::new("Kubernetes node not ready", detail, help))
+        Some(Problem::new("Kubernetes node not ready", detail, help).of_kind(ErrorKind::NotReady))
     })
 }
 

@@ -9,7 +9,7 @@ use quorate_engine::config_graph::{ConfigGraph, build};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Severity};
 use quorate_engine::evaluation::Inputs;
 use quorate_engine::event::IgnoreEvents;
-use quorate_engine::observe::{ObserveContext, refresh_remarks};
+use quorate_engine::observe::{ObserveContext, refresh_remarks, settled_remarks};
 use quorate_engine::observed::Observed;
 use quorate_engine::plan::saved::{self, Contents};
 use quorate_engine::plan::{Planning, Schedule, make, schedule};
@@ -133,8 +133,12 @@ impl Bench {
         })?;
         let outcome = apply(run, ready, &mut state).await;
         if !observed.remarks.is_empty() {
-            planned.remaining =
-                refresh_remarks(&inputs, state.state(), &observed, &*self.hosts).await;
+            let restarts_nodes = planned.disruptions.iter().any(|turn| turn.cluster.is_some());
+            planned.remaining = if restarts_nodes && outcome.is_complete() {
+                Box::pin(settled_remarks(&inputs, state.state(), &observed, &*self.hosts)).await
+            } else {
+                refresh_remarks(&inputs, state.state(), &observed, &*self.hosts).await
+            };
         }
         Ok((planned, outcome))
     }

@@ -259,6 +259,39 @@ async fn report_on_the_previous_process_does_not_pass_the_gate() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn apply_warns_about_a_component_or_a_node_only_if_it_stays_unready() {
+    let pod = r#"{"status":{"containerStatuses":[{"name":"kube-scheduler","ready":false}]}}"#;
+    for (title, is_component) in
+        [("Control plane component not ready", true), ("Kubernetes node not ready", false)]
+    {
+        for (seconds_to_start, is_reported) in [(50, false), (600, true)] {
+            let mut cluster = Cluster::new().await;
+            cluster.bench.latency.pause = Duration::from_secs(1);
+            let now = cluster.bench.env.now;
+            let host = &cluster.hosts[CP0];
+            host.world().put_certificate("/etc/kubernetes/admin.conf", now - 9..now + 9000);
+            let start_slowly = async {
+                while !host.world().done.iter().any(|op| op.to_string().contains("certs renew")) {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                if is_component {
+                    cluster.reply(CP0, "pods/kube-scheduler-cp0", http(200, pod));
+                } else {
+                    cluster.stop_kubelet(WORKER);
+                }
+                tokio::time::sleep(Duration::from_secs(seconds_to_start)).await;
+                cluster.simulation.kubernetes(|faults| faults.replies.clear());
+                cluster.hosts[WORKER].unit("kubelet.service", "active", "enabled", &[]);
+            };
+            let hcl = config("");
+            let (planned, ()) = tokio::join!(Box::pin(cluster.bench.apply(&hcl)), start_slowly);
+            let is_found = planned.remaining.iter().any(|finding| finding.summary == title);
+            assert_eq!(is_found, is_reported, "{title}: {:#?}", planned.remaining);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn outage_blocks_neither_a_renewal_nor_a_repair_of_etcd() {
     const ADMIN_CONF: &str = "/etc/kubernetes/admin.conf";
     const ETCD: &str = "/etc/kubernetes/manifests/etcd.yaml";
