@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
-use quorate_engine::provider::machines::{Disruption, MachineAction};
+use quorate_engine::provider::machines::{Disruption, MachineAction, PartUpgrade};
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::kubeadm::CLUSTER;
@@ -108,7 +108,7 @@ fn upgrade(order: &[Disruption]) -> Option<Described> {
     let mut previous = BTreeSet::new();
     let mut target = None;
     for turn in order {
-        if let MachineAction::Upgrade { from, to, .. } = &turn.action {
+        if let MachineAction::Upgrade(PartUpgrade { from, to, .. }) = &turn.action {
             target = Some(to);
             if from != to {
                 previous.insert(from);

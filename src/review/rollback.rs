@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
-use quorate_engine::provider::machines::MachineAction;
+use quorate_engine::provider::machines::{MachineAction, PartUpgrade, UpgradeState, UpgradedPart};
 use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
@@ -15,7 +15,6 @@ use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::etcd::EtcdRelease;
 use quorate_providers::kube_formats::taint::Taint;
 use quorate_providers::kube_formats::version::minor_of;
-use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::resource::user::{self, User};
 use serde::Serialize;
@@ -24,7 +23,7 @@ use super::access::{Access, AccessKind, is_routine};
 use super::changes::{ChangeKind, converts, releases};
 use super::schemas::is_member;
 use super::sections::host_of;
-use super::settings::{Comparison, Setting, is_member_or_node, previous, text};
+use super::settings::{Comparison, Setting, is_member_or_node, previous};
 use super::timeline::Timeline;
 use super::{ca_rotation, creation};
 use crate::wording::text::some_of;
@@ -189,36 +188,40 @@ impl Review<'_> {
 
     fn changes_kubernetes_release(&self) -> bool {
         self.actions().any(|(_, action)| {
-            matches!(action, MachineAction::Upgrade { .. } | MachineAction::SwitchRelease(_))
+            matches!(action, MachineAction::Upgrade(_) | MachineAction::SwitchRelease(_))
         })
     }
 
     fn kubernetes_release(&mut self) {
         let upgrade = self.actions().find_map(|(index, action)| match action {
-            MachineAction::Upgrade { programs, from, to, has_begun } => {
-                Some((index, *has_begun, programs.len() > 1, minor_of(from) != minor_of(to)))
-            }
+            MachineAction::Upgrade(upgrade) => Some((index, upgrade.clone())),
             _ => None,
         });
-        let Some((index, has_begun, has_components, is_new_minor)) = upgrade else {
+        let Some((index, PartUpgrade { part, from, to, state })) = upgrade else {
             self.verdicts.has_proven_change |= self.changes_kubernetes_release();
             return;
         };
         let why = "Kubernetes cannot be downgraded. You would have to reinstall all nodes and \
                    restore a snapshot, which loses every later change.";
-        // The point of no return lies in an earlier run, and emulation would come too late.
-        if has_begun {
-            return self.verdicts.forbid(None, &format!("the upgrade has begun, and {why}"));
-        }
+        let can_emulate = part == UpgradedPart::ControlPlane && minor_of(&from) != minor_of(&to);
+        let advice = match state {
+            // The point of no return lies in an earlier run, and emulation would come too late.
+            UpgradeState::Irreversible => {
+                return self.verdicts.forbid(None, &format!("the upgrade has begun, and {why}"));
+            }
+            UpgradeState::Withdrawable { old_version } => Some(format!(
+                "No node has run {to} yet, so you can still set `kubernetes_version` back to \
+                 {old_version:?}"
+            )),
+            UpgradeState::New if can_emulate => Some(
+                "To keep a way back, add `emulated_version` to this change \
+                 (docs/upgrade-kubernetes.md)"
+                    .to_owned(),
+            ),
+            UpgradeState::New | UpgradeState::Soaking => None,
+        };
         self.verdicts.forbid(Some(index), why);
-        let clusters = self.plan.objects.iter().filter(|it| *it.addr.block.kind == *CLUSTER);
-        let mut recorded = clusters.filter_map(previous);
-        let is_soaking = recorded.any(|cluster| text(cluster, "emulating_version").is_some());
-        if has_components && is_new_minor && !is_soaking {
-            let advice = "To keep a way back, add `emulated_version` to this change \
-                          (docs/upgrade-kubernetes.md)";
-            self.verdicts.impossible.push((None, vec![advice.to_owned()]));
-        }
+        self.verdicts.impossible.extend(advice.map(|advice| (None, vec![advice])));
     }
 
     /// Judges what happens to a member or a node, apart from its settings.

@@ -74,7 +74,9 @@ pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
 pub(super) fn mark_resumed_upgrades(plan: &mut Plan) {
     let mut nodes = BTreeSet::new();
     for turn in &plan.disruptions {
-        if let MachineAction::Upgrade { has_begun: true, .. } = turn.action {
+        if let MachineAction::Upgrade(upgrade) = &turn.action
+            && upgrade.state.has_begun()
+        {
             nodes.extend(&turn.objects);
         }
     }

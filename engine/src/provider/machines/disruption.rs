@@ -39,17 +39,8 @@ pub struct Disruption {
 pub enum MachineAction {
     /// These programs restart, such as `kubelet`.
     Restart(Vec<String>),
-    /// These programs restart with another version.
-    Upgrade {
-        /// The control plane components, or `kubelet`.
-        programs: Vec<String>,
-        /// The version that they have, such as `1.33.4`.
-        from: String,
-        /// The version that they get.
-        to: String,
-        /// True if the control plane has taken a step toward that version before this plan.
-        has_begun: bool,
-    },
+    /// A part of the node restarts with another version.
+    Upgrade(PartUpgrade),
     /// Its control plane components enter the soak period of an upgrade, or are rolled back.
     SwitchRelease(ReleaseSwitch),
     /// The machine reboots.
@@ -58,6 +49,51 @@ pub enum MachineAction {
     Join,
     /// The node leaves its cluster.
     Remove,
+}
+
+/// The upgrade of one part of a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartUpgrade {
+    /// What is upgraded.
+    pub part: UpgradedPart,
+    /// The version that it has, such as `1.33.4`.
+    pub from: String,
+    /// The version that it gets.
+    pub to: String,
+    /// How far the cluster has come toward that version before this plan.
+    pub state: UpgradeState,
+}
+
+/// The parts of a node that are upgraded in separate turns.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpgradedPart {
+    /// The API server, the controller manager and the scheduler.
+    ControlPlane,
+    /// The kubelet.
+    Kubelet,
+}
+
+/// How far the upgrade of a cluster has come.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum UpgradeState {
+    /// No node has taken a step.
+    New,
+    /// The components run the new release, but only to emulate the old one.
+    Soaking,
+    /// A run has stopped before any node ran the new release.
+    Withdrawable {
+        /// The version that the configuration can declare again.
+        old_version: String,
+    },
+    /// A node may have run the new release without emulation.
+    Irreversible,
+}
+
+impl UpgradeState {
+    /// Returns true if an earlier run has begun what this plan does.
+    pub fn has_begun(&self) -> bool {
+        matches!(self, UpgradeState::Withdrawable { .. } | UpgradeState::Irreversible)
+    }
 }
 
 /// What the change of a node does to its API server.
@@ -133,9 +169,9 @@ impl Disruption {
         let name = &self.name;
         let action = match &self.action {
             MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
-            MachineAction::Upgrade { programs, to, .. } => match &programs[..] {
-                [program] => format!("upgrades its {program} to {to}"),
-                _ => format!("upgrades its control plane to {to}"),
+            MachineAction::Upgrade(PartUpgrade { part, to, .. }) => match part {
+                UpgradedPart::ControlPlane => format!("upgrades its control plane to {to}"),
+                UpgradedPart::Kubelet => format!("upgrades its kubelet to {to}"),
             },
             MachineAction::SwitchRelease(ReleaseSwitch {
                 to, emulated: Some(emulated), ..

@@ -20,7 +20,10 @@ use crate::diag::Diagnostic;
 use crate::value::{Text, Value};
 use crate::world::{Host, Look, Step};
 
-pub use disruption::{ApiServerEffect, Disruption, Drain, MachineAction, NoDrain};
+pub use disruption::{
+    ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradeState,
+    UpgradedPart,
+};
 
 /// The rolling procedure for machines.
 #[async_trait::async_trait]

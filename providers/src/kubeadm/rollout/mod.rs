@@ -18,6 +18,7 @@ mod soak;
 pub mod survey;
 pub mod turns;
 mod upgrade;
+mod upgrade_state;
 mod users;
 mod workers;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};

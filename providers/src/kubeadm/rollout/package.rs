@@ -6,7 +6,9 @@
 
 use quorate_engine::advice::{Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
-use quorate_engine::provider::machines::{MachineAction, MachineTurn, ObjectChange};
+use quorate_engine::provider::machines::{
+    MachineAction, MachineTurn, ObjectChange, PartUpgrade, UpgradeState, UpgradedPart,
+};
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::service::until_runtime_serves;
@@ -62,12 +64,12 @@ impl Replaced {
 
     fn action(&self) -> MachineAction {
         match self.new_minor_version() {
-            Some((from, to)) => MachineAction::Upgrade {
-                programs: vec![KUBELET.to_owned()],
+            Some((from, to)) => MachineAction::Upgrade(PartUpgrade {
+                part: UpgradedPart::Kubelet,
                 from: from.clone(),
                 to: to.clone(),
-                has_begun: false,
-            },
+                state: UpgradeState::New,
+            }),
             None => MachineAction::Restart(self.programs.clone()),
         }
     }

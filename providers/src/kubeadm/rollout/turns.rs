@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{
-    ApiServerEffect, Disruption, Drain, MachineAction, NoDrain,
+    ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradedPart,
 };
 use quorate_engine::world::{Host, Step};
 
@@ -63,14 +63,17 @@ impl KubernetesRollout {
             MachineAction::Restart(programs) => {
                 (false, programs.iter().any(|program| program == API_SERVER))
             }
-            MachineAction::Upgrade { programs, from, to, .. } => {
-                let has = |name: &str| programs.iter().any(|program| program == name);
+            MachineAction::Upgrade(PartUpgrade { part: UpgradedPart::ControlPlane, .. }) => {
+                (false, true)
+            }
+            MachineAction::Upgrade(PartUpgrade {
+                part: UpgradedPart::Kubelet, from, to, ..
+            }) => {
                 // A kubelet must not take over the pods of another minor version.
                 // (kubernetes.io: "Version Skew Policy")
-                let is_new_minor = has("kubelet") && minor_of(from) != minor_of(to);
+                let is_new_minor = minor_of(from) != minor_of(to);
                 // Such a kubelet can also recreate the static pods, as 1.34's does after 1.33's.
-                let restarts_static_pods = is_new_minor && node.is_control_plane;
-                (is_new_minor, has(API_SERVER) || restarts_static_pods)
+                (is_new_minor, is_new_minor && node.is_control_plane)
             }
             MachineAction::SwitchRelease(_) => (false, true),
             MachineAction::Join => (false, false),

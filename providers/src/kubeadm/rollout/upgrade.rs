@@ -17,13 +17,14 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::{
-    MachineAction, MachineTurn, ObjectChange, PostponedUpgrade, Protection,
+    MachineAction, MachineTurn, ObjectChange, PartUpgrade, PostponedUpgrade, Protection,
+    UpgradeState, UpgradedPart,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of, soak};
+use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of, soak, upgrade_state};
 use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -98,17 +99,17 @@ impl UpgradingNode<'_> {
     fn turn(
         &self,
         rollout: &KubernetesRollout,
-        programs: &[&str],
+        part: UpgradedPart,
         from: &str,
         attempt: NodeAttempt,
-        has_begun: bool,
+        state: &UpgradeState,
     ) -> NodeTurn {
-        let action = MachineAction::Upgrade {
-            programs: programs.iter().map(|name| (*name).to_owned()).collect(),
+        let action = MachineAction::Upgrade(PartUpgrade {
+            part,
             from: from.to_owned(),
             to: self.upgrade.to.clone(),
-            has_begun,
-        };
+            state: state.clone(),
+        });
         let mut turn = rollout.turn(self.machine, action, attempt);
         turn.disruption.objects.push(self.addr.clone());
         turn
@@ -136,8 +137,14 @@ impl<'a> RolloutPlanner<'a> {
             return self.postpone(rollout, postponed(&why));
         }
         self.defer_workers_under_repair(rollout, &mut nodes);
-        let advice = advice(&nodes);
-        let has_begun = nodes.iter().any(|node| node.upgrade.versions.has_begun(&node.upgrade.to));
+        let versions: Vec<&NodeVersions> =
+            nodes.iter().map(|node| &node.upgrade.versions).collect();
+        let Some(to) = nodes.first().map(|node| &node.upgrade.to) else { return };
+        let state = &upgrade_state::of(&versions, to);
+        let advice = match upgrade_state::version_to_return_to(&versions, to) {
+            Some(old) => way_forward() + way_back(old, to),
+            None => way_forward(),
+        };
         nodes.retain(UpgradingNode::needs_upgrade);
         // Each turn waits until its node works, so the later ones can count on it.
         let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
@@ -153,14 +160,14 @@ impl<'a> RolloutPlanner<'a> {
 
         // A worker that cannot get the images stops an upgrade that has not begun, and no other.
         let is_unstaged = |node: &&UpgradingNode<'_>| {
-            node.has_old_components() || (!node.machine.is_control_plane && !has_begun)
+            node.has_old_components() || (!node.machine.is_control_plane && !state.has_begun())
         };
         let mut before: Vec<Step> =
             nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
-        before.extend(self.upgrade_components(rollout, &nodes, first_job, has_begun));
+        before.extend(self.upgrade_components(rollout, &nodes, first_job, state));
         for node in &nodes {
             self.request_survey(rollout, node.machine);
-            self.upgrade_kubelet(rollout, node, has_begun);
+            self.upgrade_kubelet(rollout, node, state);
         }
         // The last protection of a job is the outermost.
         let protection = Protection { before, advice: Some(advice), ..Protection::default() };
@@ -277,7 +284,7 @@ impl<'a> RolloutPlanner<'a> {
         rollout: &KubernetesRollout,
         nodes: &[UpgradingNode<'_>],
         job: Job,
-        has_begun: bool,
+        state: &UpgradeState,
     ) -> Vec<Step> {
         let mut selected: Vec<&UpgradingNode<'_>> =
             nodes.iter().filter(|node| node.has_old_components()).collect();
@@ -302,9 +309,8 @@ impl<'a> RolloutPlanner<'a> {
         for node in &selected {
             let versions = &node.upgrade.versions;
             let Some(from) = &versions.components else { continue };
-            let programs = Component::ALL.map(Component::name);
             let attempt = NodeAttempt::resumed_if(versions.is_unfinished);
-            let mut turn = node.turn(rollout, &programs, from, attempt, has_begun);
+            let mut turn = node.turn(rollout, UpgradedPart::ControlPlane, from, attempt, state);
             turn.disruption.overwritten = std::mem::take(&mut overwritten);
             // kubeadm tells the last node by the images, which a soak period has changed already.
             // It would give kube-proxy a later release than the other API servers behave like.
@@ -342,7 +348,7 @@ impl<'a> RolloutPlanner<'a> {
         &mut self,
         rollout: &KubernetesRollout,
         node: &UpgradingNode<'_>,
-        has_begun: bool,
+        state: &UpgradeState,
     ) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
@@ -351,10 +357,10 @@ impl<'a> RolloutPlanner<'a> {
             return;
         }
         let attempt = NodeAttempt::resumed_if(versions.is_kubelet_unfinished);
-        let turn = node.turn(rollout, &["kubelet"], from, attempt, has_begun);
+        let turn = node.turn(rollout, UpgradedPart::Kubelet, from, attempt, state);
         let mut protection =
             Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
-        let is_staged = node.machine.is_control_plane || !has_begun;
+        let is_staged = node.machine.is_control_plane || !state.has_begun();
         if !is_staged {
             protection.before.splice(..0, node.upgrade.stage());
         }
@@ -635,19 +641,8 @@ fn way_forward() -> Help {
     )
 }
 
-/// Says how to go on after a failure before the kubelets' turns.
-fn advice(nodes: &[UpgradingNode<'_>]) -> Help {
-    let mut control_planes = nodes.iter().filter(|node| node.machine.is_control_plane);
-    let can_return =
-        |node: &UpgradingNode<'_>| node.has_old_components() && !node.upgrade.versions.is_soaking();
-    if !control_planes.all(can_return) {
-        return way_forward();
-    }
-    let Some(old) = nodes.iter().find_map(|node| node.upgrade.versions.components.as_ref()) else {
-        return way_forward();
-    };
-    way_forward()
-        + format!(
-            " Until a node has finished, you can also set `kubernetes_version` back to {old:?}."
-        )
+fn way_back(old: &str, new: &str) -> String {
+    format!(
+        " As long as no node has run {new}, you can also set `kubernetes_version` back to {old:?}."
+    )
 }
