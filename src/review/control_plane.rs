@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
-use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain};
+use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain, NodeReport};
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind};
-use super::kubernetes;
 use super::node_changes::{self, is_kubeadm};
 use super::settings::Comparison;
 use super::summary::Field;
+use super::{kubernetes, node_reports};
 use crate::wording::text::some_of;
 
 const ONE_NODE_AT_A_TIME: &str =
@@ -29,6 +29,9 @@ pub struct KubernetesSummary {
     condition: Option<ControlPlaneCondition>,
     /// The changes, ordered by kind.
     pub changes: Vec<Change>,
+    /// The planner's report on each node that changes or waits.
+    #[serde(serialize_with = "nodes_json")]
+    nodes: Vec<NodeReport>,
     /// True if any node takes a turn.
     #[serde(skip)]
     has_turns: bool,
@@ -44,6 +47,13 @@ fn condition_json<S: serde::Serializer>(
     serializer: S,
 ) -> Result<S::Ok, S::Error> {
     condition.as_ref().map(kubernetes::to_json).serialize(serializer)
+}
+
+fn nodes_json<S: serde::Serializer>(
+    nodes: &[NodeReport],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.collect_seq(nodes.iter().map(node_reports::to_json))
 }
 
 /// Returns the name of the Kubernetes cluster under which the summary lists an object, if any.
@@ -73,6 +83,7 @@ impl KubernetesSummary {
         let mut names: BTreeSet<&String> = objects.iter().map(|(name, _)| name).collect();
         names.extend(plan.control_planes.iter().map(|condition| &condition.name));
         names.extend(plan.disruptions.iter().filter_map(|turn| turn.cluster.as_ref()));
+        names.extend(plan.nodes.iter().map(|node| &node.cluster));
         let mut summaries = Vec::new();
         for name in names {
             let own = objects.iter().filter(|(cluster, _)| cluster == name);
@@ -80,9 +91,10 @@ impl KubernetesSummary {
             let mut order = plan.disruptions.clone();
             order.retain(|turn| turn.cluster.as_ref() == Some(name));
             let condition = plan.control_planes.iter().find(|condition| condition.name == *name);
-            let is_postponed = plan.postponed.iter().any(|upgrade| upgrade.cluster == *name);
-            let changes = node_changes::changes(&own, comparisons, &order, is_postponed);
-            if condition.is_none() && changes.is_empty() {
+            let mut nodes = plan.nodes.clone();
+            nodes.retain(|node| node.cluster == *name);
+            let changes = node_changes::changes(&own, comparisons, &nodes);
+            if condition.is_none() && changes.is_empty() && nodes.is_empty() {
                 continue;
             }
             summaries.push(KubernetesSummary {
@@ -90,6 +102,7 @@ impl KubernetesSummary {
                 downtime: downtime(condition, &changes, &order),
                 condition: condition.cloned(),
                 changes,
+                nodes,
                 has_turns: order.iter().any(|turn| turn.action != MachineAction::Join),
                 has_drains: order.iter().any(evicts_pods),
             });
@@ -103,7 +116,15 @@ impl KubernetesSummary {
         let changes = vec![Change { kind: ChangeKind::Other, description }];
         let downtime = downtime(None, &changes, &order);
         let has_drains = order.iter().any(evicts_pods);
-        KubernetesSummary { name, condition: None, changes, has_turns: true, has_drains, downtime }
+        KubernetesSummary {
+            name,
+            condition: None,
+            changes,
+            nodes: Vec::new(),
+            has_turns: true,
+            has_drains,
+            downtime,
+        }
     }
 
     /// Returns the cluster's condition and its changes.

@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::provider::machines::{NodeAction, NodeReport};
 use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::value::Value;
 use quorate_providers::attrs;
 use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::kube_formats::fields::{self, Fields};
+use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::{join, manifest};
 use quorate_providers::kubeadm::spec::{api_proxy, pod_ranges};
-use quorate_providers::kubeadm::{CLUSTER, sets_up_node};
+use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 use serde_json::Value as Json;
 
@@ -40,7 +42,7 @@ impl Creation {
     /// Describes the new clusters of a plan. `creates_etcd` is true if one of them is of etcd.
     pub fn of(plan: &Plan, creates_etcd: bool) -> Option<Creation> {
         let clusters: Vec<&PlannedObject> =
-            plan.objects.iter().filter(|object| creates_kubernetes(object)).collect();
+            plan.objects.iter().filter(|object| creates_kubernetes(&plan.nodes, object)).collect();
         if clusters.is_empty() && !creates_etcd {
             return None;
         }
@@ -102,11 +104,15 @@ impl Creation {
 }
 
 /// Returns true for the `kubeadm_cluster` of a cluster that does not exist yet.
-pub fn creates_kubernetes(object: &PlannedObject) -> bool {
-    if *object.addr.block.kind != *CLUSTER || previous(object).is_some() {
-        return false;
-    }
-    object.change.steps().into_iter().any(sets_up_node)
+pub fn creates_kubernetes(nodes: &[NodeReport], object: &PlannedObject) -> bool {
+    *object.addr.block.kind == *CLUSTER && first_node(nodes, object).is_some()
+}
+
+/// Returns the node on which the cluster of an object is created.
+fn first_node<'n>(nodes: &'n [NodeReport], object: &PlannedObject) -> Option<&'n NodeReport> {
+    let cluster = Kubernetes::name_of(&object.addr.module);
+    let mut own = nodes.iter().filter(|node| node.cluster == cluster);
+    own.find(|node| node.actions().any(|action| *action == NodeAction::Create))
 }
 
 /// Returns true if a plan creates members, and no member or node exists yet.
@@ -158,10 +164,8 @@ fn order(plan: &Plan, cluster: &PlannedObject, creates_etcd: bool) -> String {
     if creates_etcd {
         steps.push("start etcd".to_owned());
     }
-    let setup = cluster.change.steps().into_iter().find(|step| sets_up_node(step));
-    steps.extend(
-        setup.and_then(|it| it.host.as_ref()).map(|host| format!("run kubeadm init on {host}")),
-    );
+    let first = first_node(&plan.nodes, cluster);
+    steps.extend(first.map(|node| format!("run kubeadm init on {}", node.name)));
     let own = plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
     if own.clone().filter(|object| is_member_or_node(object)).count() > 1 {
         steps.push("join the other nodes".to_owned());

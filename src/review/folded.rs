@@ -70,7 +70,8 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
         rows.extend(listed("Hosts:", &hosts).into_iter().map(|line| Row::of(Kind::Reason, line)));
     }
     // The summary describes a new Kubernetes cluster better than its hundred resources do.
-    let is_counted = plan.objects.iter().any(creation::creates_kubernetes);
+    let is_counted =
+        plan.objects.iter().any(|object| creation::creates_kubernetes(&plan.nodes, object));
     let (counted, objects): (Vec<&PlannedObject>, Vec<&PlannedObject>) =
         objects.partition(|object| is_counted && object.change.action() == Action::Create);
     rows.extend(counts_by_module(&counted));

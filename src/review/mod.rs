@@ -16,6 +16,7 @@ mod headline;
 pub mod kubernetes;
 mod new_quorate;
 mod node_changes;
+mod node_reports;
 mod object_diff;
 mod offline;
 mod overview;

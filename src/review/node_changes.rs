@@ -3,28 +3,30 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
-use quorate_engine::provider::machines::{Disruption, MachineAction, PartUpgrade};
+use quorate_engine::plan::{Drift, Plan, PlannedObject};
+use quorate_engine::provider::machines::{
+    Disruption, NodeAction, NodeReport, NodeRole, PartUpgrade,
+};
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::builtin_block::BuiltinBlock;
-use quorate_providers::kubeadm::CLUSTER;
-use quorate_providers::kubeadm::resource::{cluster, join, manifest};
+use quorate_providers::kubeadm::resource::{cluster, manifest};
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
+use super::resource_type::ResourceType;
 use super::sections::host_of;
-use super::settings::{Baseline, Comparison, Setting, previous, text};
+use super::settings::{Baseline, Comparison, Setting};
 use super::{creation, folded, grouped};
 use crate::wording::text::{count, some_of};
 
 /// Returns true for an object that configures or runs kubeadm.
 pub fn is_kubeadm(object: &PlannedObject) -> bool {
-    object.addr.block.kind.starts_with("kubeadm_") && !object.addr.is_on_lost_host()
+    ResourceType::of(&object.addr).is_kubeadm() && !object.addr.is_on_lost_host()
 }
 
 /// Returns true if the summary lists the notes of an object as changes.
 pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
-    is_kubeadm(object) || &*object.addr.block.kind == manifest::KIND
+    is_kubeadm(object) || ResourceType::of(&object.addr) == ResourceType::KubernetesManifest
 }
 
 /// Returns the drift that a plan reports as a change outside of Quorate.
@@ -42,35 +44,36 @@ pub fn outside_change(object: &PlannedObject) -> Option<&Drift> {
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let objects: Vec<&PlannedObject> =
         plan.objects.iter().filter(|object| is_kubeadm(object)).collect();
-    let changes = notes(&objects).into_iter().chain(membership(&objects)).map(|(_, line)| line);
+    let changes = notes(&objects).into_iter().chain(membership(&plan.nodes)).map(|(_, line)| line);
     let turns = plan.disruptions.iter().filter(|turn| turn.cluster.is_some());
     let lines = changes.chain(turns.map(Disruption::description));
     let lines = lines.chain(super::access::restored_users(plan));
     lines.map(|line| format!("Kubernetes: {line}")).collect()
 }
 
-/// Describes the changed `objects` of a cluster, whose nodes take the turns in `order`.
+/// Describes the changed `objects` of a cluster, and what the planner reports on its `nodes`.
 pub fn changes(
     objects: &[&PlannedObject],
     comparisons: &[Comparison<'_>],
-    order: &[Disruption],
-    is_upgrade_postponed: bool,
+    nodes: &[NodeReport],
 ) -> Vec<Change> {
-    let new_cluster = objects.iter().find(|object| creation::creates_kubernetes(object));
+    let new_cluster = objects.iter().find(|object| creation::creates_kubernetes(nodes, object));
     if let Some(cluster) = new_cluster.and_then(|object| object.change.after()) {
         let description = creation::describe_kubernetes(cluster, objects);
         return vec![Change { kind: ChangeKind::Create, description }];
     }
     let addrs: BTreeSet<&InstanceAddr> = objects.iter().map(|object| &object.addr).collect();
     let own = comparisons.iter().filter(|comparison| addrs.contains(&comparison.object.addr));
-    let upgrade = upgrade(order).or_else(|| release_switch(order));
+    let upgrade = upgrade(nodes).or_else(|| release_switch(nodes));
     let firewall = own.clone().find_map(vxlan_firewall);
     let existing = own.filter(|comparison| comparison.old().is_some());
     // The state records a new version at once, although no node may get it from this plan.
-    let mut changes = settings(existing, upgrade.is_some() || is_upgrade_postponed);
+    let mut reported = nodes.iter().flat_map(|node| &node.changes);
+    let has_upgrade = reported.any(|change| matches!(change.action, NodeAction::Upgrade(_)));
+    let mut changes = settings(existing, upgrade.is_some() || has_upgrade);
     changes.extend(upgrade);
     changes.extend(notes(objects));
-    changes.extend(membership(objects));
+    changes.extend(membership(nodes));
     changes.extend(etcd_certificates(objects));
     changes.extend(dropped_manifests(objects));
     changes.extend(firewall);
@@ -78,7 +81,7 @@ pub fn changes(
 
     // Without these lines, a plan that changes only undescribed objects would look empty.
     if changes.is_empty() {
-        changes.extend(restarts(order));
+        changes.extend(restarts(nodes));
     }
     let mut acting = objects.to_vec();
     acting.retain(|object| !object.change.steps().is_empty());
@@ -103,12 +106,12 @@ fn vxlan_firewall(rules: &Comparison<'_>) -> Option<Described> {
     Some((ChangeKind::Firewall, line.to_owned()))
 }
 
-/// Describes an upgrade from the turns of the nodes, because one that resumes changes no setting.
-fn upgrade(order: &[Disruption]) -> Option<Described> {
+/// Describes an upgrade from the reports, because one that resumes changes no setting.
+fn upgrade(nodes: &[NodeReport]) -> Option<Described> {
     let mut previous = BTreeSet::new();
     let mut target = None;
-    for turn in order {
-        if let MachineAction::Upgrade(PartUpgrade { from, to, .. }) = &turn.action {
+    for action in nodes.iter().flat_map(NodeReport::actions) {
+        if let NodeAction::Upgrade(PartUpgrade { from, to, .. }) = action {
             target = Some(to);
             if from != to {
                 previous.insert(from);
@@ -125,10 +128,10 @@ fn upgrade(order: &[Disruption]) -> Option<Described> {
 }
 
 /// Describes the first step of an upgrade, or its rollback.
-fn release_switch(order: &[Disruption]) -> Option<Described> {
+fn release_switch(nodes: &[NodeReport]) -> Option<Described> {
     let ReleaseSwitch { from, to, emulated } =
-        order.iter().find_map(|turn| match &turn.action {
-            MachineAction::SwitchRelease(switch) => Some(switch),
+        nodes.iter().flat_map(NodeReport::actions).find_map(|action| match action {
+            NodeAction::SwitchRelease(switch) => Some(switch),
             _ => None,
         })?;
     let line = match emulated {
@@ -215,34 +218,34 @@ fn as_sentence(note: &str) -> String {
 /// Returns true for a cluster on whose nodes Quorate runs kubeadm. Of others, it only has the keys.
 fn is_managed_cluster(object: &PlannedObject) -> bool {
     let attributes = object.change.after().or(object.change.before());
-    &*object.addr.block.kind == CLUSTER && attributes.is_some_and(cluster::is_managed)
+    ResourceType::of(&object.addr) == ResourceType::KubeadmCluster
+        && attributes.is_some_and(cluster::is_managed)
 }
 
 /// Describes the nodes that are added, replaced or removed.
-fn membership(objects: &[&PlannedObject]) -> Vec<Described> {
-    let is_destroyed = objects
-        .iter()
-        .any(|object| is_managed_cluster(object) && object.change.action() == Action::Delete);
-    let joins = objects.iter().filter(|object| &*object.addr.block.kind == "kubeadm_join");
-    let nodes = joins.filter_map(|object @ PlannedObject { change, .. }| {
-        let action = match change.action() {
-            Action::Create if previous(object).is_some() => (ChangeKind::AddNode, "Rejoin"),
-            Action::Create => (ChangeKind::AddNode, "Add"),
-            Action::Replace => (ChangeKind::ReplaceNode, "Replace"),
-            Action::Delete if is_destroyed => (ChangeKind::Destroy, "Destroy Kubernetes on"),
-            Action::Delete => (ChangeKind::RemoveNode, "Remove"),
-            Action::Forget => (ChangeKind::StopManaging, "Stop managing"),
-            _ => return None,
-        };
-        let names = [change.before(), change.after()].map(|node| text(node?, "node_name"));
-        let name = match names {
-            [Some(old), Some(new)] if old != new => format!("{old} with {new}"),
-            [old, new] => new.or(old)?.to_owned(),
-        };
-        let is_worker = change.after().or(change.before()).is_some_and(join::is_worker);
-        let role = if is_worker && !is_destroyed { "worker" } else { "node" };
-        Some(((action, role), name))
-    });
+fn membership(reports: &[NodeReport]) -> Vec<Described> {
+    let mut nodes = Vec::new();
+    for node in reports {
+        for action in node.actions() {
+            let mut name = node.name.clone();
+            let lead = match action {
+                NodeAction::Add => (ChangeKind::AddNode, "Add"),
+                NodeAction::Rejoin => (ChangeKind::AddNode, "Rejoin"),
+                NodeAction::Replace { previous } => {
+                    if *previous != name {
+                        name = format!("{previous} with {name}");
+                    }
+                    (ChangeKind::ReplaceNode, "Replace")
+                }
+                NodeAction::Remove { .. } => (ChangeKind::RemoveNode, "Remove"),
+                NodeAction::Destroy => (ChangeKind::Destroy, "Destroy Kubernetes on"),
+                NodeAction::StopManaging => (ChangeKind::StopManaging, "Stop managing"),
+                _ => continue,
+            };
+            let names_role = node.role == NodeRole::Worker && *action != NodeAction::Destroy;
+            nodes.push(((lead, if names_role { "worker" } else { "node" }), name));
+        }
+    }
     let mut lines = Vec::new();
     for (((kind, verb), role), names) in grouped(nodes) {
         let plural = if names.len() == 1 { "" } else { "s" };
@@ -257,7 +260,9 @@ fn dropped_manifests(objects: &[&PlannedObject]) -> Option<Described> {
     if objects.iter().any(|object| is_managed_cluster(object) && object.change.after().is_none()) {
         return None;
     }
-    let manifests = objects.iter().filter(|object| &*object.addr.block.kind == manifest::KIND);
+    let manifests = objects
+        .iter()
+        .filter(|object| ResourceType::of(&object.addr) == ResourceType::KubernetesManifest);
     let dropped = manifests.filter(|object| object.change.after().is_none());
     let names: Vec<String> =
         dropped.filter_map(|object| manifest::name_of(object.change.before()?)).collect();
@@ -272,7 +277,9 @@ fn dropped_manifests(objects: &[&PlannedObject]) -> Option<Described> {
 fn etcd_certificates(objects: &[&PlannedObject]) -> Option<Described> {
     let reissued = objects.iter().filter(|PlannedObject { addr, change, .. }| {
         let stays = change.before().is_some() && change.after().is_some();
-        &*addr.block.kind == "pki_certificate" && stays && !change.steps().is_empty()
+        ResourceType::of(addr) == ResourceType::PkiCertificate
+            && stays
+            && !change.steps().is_empty()
     });
     let hosts: BTreeSet<&str> = reissued.filter_map(|object| host_of(object)).collect();
     if hosts.is_empty() {
@@ -282,10 +289,10 @@ fn etcd_certificates(objects: &[&PlannedObject]) -> Option<Described> {
     Some((ChangeKind::Certificates, line))
 }
 
-fn restarts(order: &[Disruption]) -> Option<Described> {
+fn restarts(nodes: &[NodeReport]) -> Option<Described> {
     let mut programs = BTreeSet::new();
-    for turn in order {
-        if let MachineAction::Restart(names) = &turn.action {
+    for action in nodes.iter().flat_map(NodeReport::actions) {
+        if let NodeAction::Restart(names) = action {
             programs.extend(names);
         }
     }

@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
-use quorate_engine::provider::machines::{MachineAction, PartUpgrade, UpgradeState, UpgradedPart};
+use quorate_engine::provider::machines::{
+    MachineAction, NodeAction, NodeReport, PartUpgrade, UpgradeState, UpgradedPart,
+};
 use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
@@ -30,6 +32,9 @@ use crate::wording::text::some_of;
 
 /// The field `Rollback` of a run that changes no configuration.
 pub const NOTHING_TO_REVERT: &str = "Nothing to revert: no setting changes";
+
+/// A machine that is lost, or that keeps its files, cannot simply join again.
+const UNCLEAN_REMOVAL: &str = "the removal of a lost or adopted machine";
 
 /// The first release that can migrate its data to the format of the previous minor version.
 const FIRST_WITH_DOWNGRADE: EtcdRelease = EtcdRelease::v3(6, 0);
@@ -87,8 +92,9 @@ impl Rollback {
         if plan.options.goal == Goal::Destroy && !plan.is_no_op() {
             review.verdicts.untested.insert("destroyed resources".to_owned());
         }
+        review.nodes();
         for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
-            review.machine(object);
+            review.membership(object);
         }
         let moving = joining_or_leaving_hosts(plan);
         for comparison in comparisons {
@@ -224,20 +230,32 @@ impl Review<'_> {
         self.verdicts.impossible.extend(advice.map(|advice| (None, vec![advice])));
     }
 
-    /// Judges what happens to a member or a node, apart from its settings.
-    fn machine(&mut self, object: &PlannedObject) {
-        if !is_member_or_node(object) || object.addr.is_on_lost_host() {
+    /// Judges the nodes that come or go.
+    fn nodes(&mut self) {
+        for action in self.plan.nodes.iter().flat_map(NodeReport::actions) {
+            match action {
+                NodeAction::Add => self.verdicts.has_proven_change = true,
+                NodeAction::Remove { is_cleaned } => {
+                    self.verdicts.prove_if(*is_cleaned, UNCLEAN_REMOVAL)
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Judges what happens to a member, apart from its settings.
+    fn membership(&mut self, object: &PlannedObject) {
+        if !is_member(&object.addr) || object.addr.is_on_lost_host() {
             return;
         }
         match (previous(object), object.change.after()) {
             (None, Some(_)) => self.verdicts.has_proven_change |= object.importing.is_none(),
-            // A machine that is lost, or that keeps its files, cannot simply join again.
             (Some(old), None) if object.change.action() == Action::Delete => {
                 let host = Host::of_object(old);
                 let is_cleaned = object.change.steps().iter().any(|step| step.host == host);
-                self.verdicts.prove_if(is_cleaned, "the removal of a lost or adopted machine");
+                self.verdicts.prove_if(is_cleaned, UNCLEAN_REMOVAL);
             }
-            (Some(old), Some(new)) if is_member(&object.addr) => self.member(object, old, new),
+            (Some(old), Some(new)) => self.member(object, old, new),
             _ => {}
         }
     }

@@ -28,7 +28,7 @@ use super::settings::Comparison;
 use super::unreached::excluded;
 use super::{
     Access, Overview, Rollback, RollbackKind, SealedKeys, Timeline, access, ca_rotation, data_loss,
-    earlier_data, folded, grouped, held_back, new_quorate, preparation,
+    earlier_data, folded, grouped, held_back, new_quorate, node_reports, preparation,
 };
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
@@ -112,7 +112,7 @@ impl Summary {
         if !held_back.is_empty() && plan.conditions.values().any(lacks_quorum) {
             held_back.push(REMOVAL_NEEDS_QUORUM.to_owned());
         }
-        held_back.extend(plan.postponed.iter().map(|upgrade| upgrade.reason.clone()));
+        held_back.extend(node_reports::held_back(plan));
         let comparisons = Comparison::all(plan);
         let OutsideEtcd { of_kubernetes, mut rest } = OutsideEtcd::of(plan, &modules);
         let mut kubernetes = KubernetesSummary::all(plan, &of_kubernetes, &comparisons);

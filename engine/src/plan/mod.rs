@@ -18,7 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::addr::{InstanceAddr, Mode, shell_quoted};
 use crate::diag::{Diagnostic, ErrorKind};
 use crate::provider::host_checks::{ControlPlaneCondition, EarlierData};
-use crate::provider::machines::{Disruption, PostponedUpgrade};
+use crate::provider::machines::{Disruption, NodeReport};
 use crate::provider::revocations::Revocations;
 use crate::provider::{IssuedCertificate, Planned, Registry, Rollback};
 use crate::quorum::{ClusterCondition, MemberChange, Rollout};
@@ -423,9 +423,9 @@ pub struct Plan {
     /// What the plan does to nodes and container runtimes, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub disruptions: Vec<Disruption>,
-    /// The declared upgrades that wait for a later plan.
+    /// What the plan does to each node, and what waits. Nodes that need no change are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub postponed: Vec<PostponedUpgrade>,
+    pub nodes: Vec<NodeReport>,
     /// The stages of the `rollouts` and the `disruptions` together, in the order of the schedule.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub timeline: Vec<TimelineEntry>,
@@ -524,7 +524,8 @@ pub struct Secrets {
 impl Plan {
     /// Returns true if nothing that the configuration declares is left to a later plan.
     pub fn is_complete(&self) -> bool {
-        self.options.extent == Extent::All && self.unreached.is_empty() && self.postponed.is_empty()
+        let has_waiting_node = self.nodes.iter().any(|node| node.wait_reasons().next().is_some());
+        self.options.extent == Extent::All && self.unreached.is_empty() && !has_waiting_node
     }
 
     /// Returns the number of jobs. A replacement that is split into destroy and create has two.

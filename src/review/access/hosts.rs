@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
+use quorate_engine::provider::machines::NodeAction;
 use quorate_engine::value::Value;
-use quorate_providers::kubeadm::sets_up_node;
 
 use super::{Access, AccessKind, Effect};
 use crate::review::grouped;
@@ -45,9 +45,13 @@ pub fn access(plan: &Plan) -> Vec<Access> {
 /// A node that joins again looks like a repair, and a compromised worker can ask for that.
 fn new_kubelet_certificates(plan: &Plan) -> Option<Access> {
     let mut names = Vec::new();
-    for object in plan.objects.iter().filter(|object| previous(object).is_some()) {
-        if object.change.steps().into_iter().any(sets_up_node) {
-            names.extend(object.change.after().and_then(|node| text(node, "node_name")));
+    for node in &plan.nodes {
+        let joins_again =
+            |action: &NodeAction| matches!(action, NodeAction::Rejoin | NodeAction::Replace { .. });
+        // `kubeadm init` gives the first node of a rebuild its certificate.
+        let is_first = node.actions().any(|action| *action == NodeAction::Rebuild);
+        if node.actions().any(joins_again) && !is_first {
+            names.push(node.name.as_str());
         }
     }
     if names.is_empty() {

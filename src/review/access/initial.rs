@@ -74,7 +74,7 @@ pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
         return false;
     }
     let mut own = plan.objects.iter().filter(|object| object.addr.module == manifest.addr.module);
-    let cluster = own.find(|object| creates_kubernetes(object));
+    let cluster = own.find(|object| creates_kubernetes(&plan.nodes, object));
     let Some(cluster) = cluster.and_then(|object| object.change.after()) else { return false };
     let fields = cluster_fields(cluster);
     let Some(pods) = fields.get("networking.podSubnet") else { return false };

@@ -1,9 +1,73 @@
 //! Lets the provider protect the changes that disrupt a machine. See [`crate::provider::machines`].
 
-use super::Planner;
+use rustc_hash::FxHashMap as HashMap;
+
+use super::{Planner, Source};
+use crate::addr::InstanceAddr;
 use crate::diag::Diagnostics;
-use crate::plan::{Change, Job, ReplaceOrder};
-use crate::provider::machines::{MachineRollout, ObjectChange, PlannedChanges, Protection};
+use crate::observed::Observed;
+use crate::plan::{Change, Drift, Job, Plan, ReplaceOrder};
+use crate::provider::Registry;
+use crate::provider::machines::{
+    MachineRollout, NodeReport, ObjectChange, PlannedChanges, Protection,
+};
+use crate::state::{State, Stored};
+
+/// A plan, with what it was made from.
+pub(super) struct PlanInContext<'p> {
+    pub plan: &'p Plan,
+    pub sources: &'p [Source],
+    pub state: &'p State,
+    pub stored: &'p HashMap<&'p InstanceAddr, &'p Stored>,
+    pub observed: &'p Observed,
+    pub registry: &'p Registry,
+}
+
+impl<'p> PlanInContext<'p> {
+    /// Asks the provider what the finished plan does to each node.
+    pub fn report_nodes(&self, waiting: Vec<NodeReport>) -> Vec<NodeReport> {
+        let Some(machines) = &self.registry.machines else { return Vec::new() };
+        self.show(|changes| machines.report(changes, &self.plan.disruptions, waiting))
+    }
+
+    fn show<T>(&self, to_provider: impl FnOnce(&PlannedChanges<'_>) -> T) -> T {
+        let PlanInContext { plan, state, observed, registry, .. } = *self;
+        to_provider(&PlannedChanges {
+            objects: (0..plan.objects.len()).map(|index| self.object_change(index)).collect(),
+            stored: &|kinds: &[&str]| state.objects_of(kinds, registry),
+            unusable: observed.failed.keys().chain(&observed.excluded).collect(),
+            is_part_of_restore: plan.options.is_part_of_restore,
+            survey: observed.survey.as_ref(),
+        })
+    }
+
+    fn object_change(&self, index: usize) -> ObjectChange<'p> {
+        let object = &self.plan.objects[index];
+        let change = &object.change;
+        let stored = self.stored.get(&object.addr);
+        ObjectChange {
+            addr: &object.addr,
+            job: Job::Object(index),
+            before: change.before(),
+            lost: match &object.drift {
+                Some(Drift::Gone { stored }) => Some(stored),
+                Some(Drift::Changed { .. }) | None => None,
+            },
+            after: change.after(),
+            apply: change.planned().map(|planned| (Job::Object(index), planned)),
+            destroy: change.destroy_job(index),
+            is_forgotten: matches!(change, Change::Forget { .. }),
+            secrets: stored.map(|stored| stored.record.secret_digests()).unwrap_or_default(),
+            is_replaced: matches!(change, Change::Replace { .. }),
+            is_created_first: matches!(
+                change,
+                Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. }
+            ),
+            is_unfinished: stored.is_some_and(|stored| stored.status.is_in_flight()),
+            depends_on: &self.sources[index].depends_on,
+        }
+    }
+}
 
 impl Planner<'_> {
     /// Adds the protections and the warnings to the plan, reports the errors, and returns the rest
@@ -14,46 +78,23 @@ impl Planner<'_> {
         if self.plan.keeps_objects_and_outputs() {
             return MachineRollout::default();
         }
-        let state = self.state;
-        let mut rollout = machines.rollout(&PlannedChanges {
-            objects: (0..self.plan.objects.len()).map(|index| self.object_change(index)).collect(),
-            stored: &|kinds: &[&str]| state.objects_of(kinds, registry),
-            unusable: self.observed.failed.keys().chain(&self.observed.excluded).collect(),
-            is_part_of_restore: self.options.is_part_of_restore,
-            survey: self.observed.survey.as_ref(),
-        });
+        let planned = PlanInContext {
+            plan: &self.plan,
+            sources: &self.sources,
+            state: self.state,
+            stored: &self.stored,
+            observed: self.observed,
+            registry,
+        };
+        let mut rollout = planned.show(|changes| machines.rollout(changes));
         for (job, protection) in std::mem::take(&mut rollout.protections) {
             self.add_protection(job, protection);
         }
-        self.plan.postponed.append(&mut rollout.postponed);
         self.plan.warnings.append(&mut rollout.warnings);
         for error in rollout.errors.drain(..) {
             diagnostics.push(error);
         }
         rollout
-    }
-
-    fn object_change(&self, index: usize) -> ObjectChange<'_> {
-        let object = &self.plan.objects[index];
-        let change = &object.change;
-        let stored = self.stored.get(&object.addr);
-        ObjectChange {
-            addr: &object.addr,
-            job: Job::Object(index),
-            before: change.before(),
-            after: change.after(),
-            apply: change.planned().map(|planned| (Job::Object(index), planned)),
-            destroy: change.destroy_job(index),
-            is_forgotten: matches!(change, Change::Forget { .. }),
-
-            secrets: stored.map(|stored| stored.record.secret_digests()).unwrap_or_default(),
-            is_created_first: matches!(
-                change,
-                Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. }
-            ),
-            is_unfinished: stored.is_some_and(|stored| stored.status.is_in_flight()),
-            depends_on: &self.sources[index].depends_on,
-        }
     }
 
     fn add_protection(&mut self, job: Job, protection: Protection) {

@@ -52,6 +52,7 @@ use change::{ManagedChange, create_before_destroy};
 use destinations::OccupiedDestination;
 use involvement::Objection;
 use lost_state::AsFound;
+use machine_turns::PlanInContext;
 use members::{ClustersByMember, Turns};
 use safety::{Scope, Verified};
 
@@ -461,6 +462,15 @@ impl<'a> Planner<'a> {
         // has seen them as unchanged.
         removed_modules::forget(&mut planning, state, inputs, self.targeting, diagnostics);
         diagnostics.reported()?;
+        let finished = PlanInContext {
+            plan: &planning.plan,
+            sources: &planning.sources,
+            state,
+            stored: &self.stored,
+            observed: self.observed,
+            registry: &inputs.registry,
+        };
+        planning.plan.nodes = finished.report_nodes(machines.waiting);
         Ok(planning)
     }
 

@@ -5,10 +5,10 @@
 //! such changes once all objects are planned, and the scheduler runs them one machine at a time.
 
 mod disruption;
+mod node_report;
 
 use std::collections::BTreeSet;
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::host_checks::StoredObjects;
@@ -24,12 +24,24 @@ pub use disruption::{
     ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradeState,
     UpgradedPart,
 };
+pub use node_report::{
+    ChangeStatus, NodeAction, NodeReport, NodeRole, ReportedChange, UpgradeObstacle, WaitReason,
+};
 
 /// The rolling procedure for machines.
 #[async_trait::async_trait]
 pub trait Machines: Send + Sync {
     /// Finds the changes that disrupt a machine, and protects them. Must be a pure function.
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout;
+
+    /// Says what a finished plan does to each node. `turns` and `waiting` are from its
+    /// [`Machines::rollout`]. Must be a pure function.
+    fn report(
+        &self,
+        plan: &PlannedChanges<'_>,
+        turns: &[Disruption],
+        waiting: Vec<NodeReport>,
+    ) -> Vec<NodeReport>;
 
     /// Returns the workers among some objects. They run other people's code, so what one of them
     /// reports must affect no other machine.
@@ -76,6 +88,8 @@ pub struct ObjectChange<'a> {
     pub job: Job,
     /// The refreshed object, if it exists.
     pub before: Option<&'a Value>,
+    /// The object in the state, if it no longer exists on its host.
+    pub lost: Option<&'a Value>,
     /// The planned object, unless it is removed.
     pub after: Option<&'a Value>,
     /// The job that creates or updates the object.
@@ -86,6 +100,8 @@ pub struct ObjectChange<'a> {
     pub is_forgotten: bool,
     /// The digest of each secret that the state has of it, with the names that lead to that secret.
     pub secrets: Vec<(&'a [Text], &'a SecretDigest)>,
+    /// True if a new object takes the place of the current one.
+    pub is_replaced: bool,
     /// True for a replacement in which `apply` precedes `destroy`.
     pub is_created_first: bool,
     /// True if an earlier run left a change of the object unfinished.
@@ -112,21 +128,12 @@ pub struct MachineRollout {
     pub node_names: NodeNames,
     /// What the protections depend on, if anything. It is opaque to the engine.
     pub survey_request: Option<Json>,
-    /// The declared upgrades that the plan leaves to a later one.
-    pub postponed: Vec<PostponedUpgrade>,
+    /// The nodes whose declared upgrade the plan leaves to a later one.
+    pub waiting: Vec<NodeReport>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
     /// The changes that no order and no protection can make safe. They refuse the plan.
     pub errors: Vec<Diagnostic>,
-}
-
-/// An upgrade that the configuration declares, and that a plan leaves out for some or all nodes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PostponedUpgrade {
-    /// The name of the Kubernetes cluster.
-    pub cluster: String,
-    /// Which nodes wait and why, as a sentence.
-    pub reason: String,
 }
 
 /// The names that a plan gives to nodes or takes from them, each as the address of its record among

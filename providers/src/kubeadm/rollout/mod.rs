@@ -11,6 +11,7 @@ mod package;
 mod pod_ranges;
 mod preparation;
 mod removal;
+mod report;
 mod required_programs;
 mod secret_files;
 pub(crate) mod service;
@@ -26,7 +27,8 @@ pub(crate) use std::collections::{BTreeMap, BTreeSet};
 use quorate_engine::plan::Job;
 use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
-    MachineRollout, MachineTurn, Machines, ObjectChange, PlannedChanges, Worker,
+    Disruption, MachineRollout, MachineTurn, Machines, NodeReport, ObjectChange, PlannedChanges,
+    Worker,
 };
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, NodeEffect, Step};
@@ -111,6 +113,15 @@ impl Machines for RollingMachines {
         planner.result.prerequisites.extend(first_snapshot::prerequisites(plan));
         planner.order_manifests();
         planner.finish()
+    }
+
+    fn report(
+        &self,
+        plan: &PlannedChanges<'_>,
+        turns: &[Disruption],
+        waiting: Vec<NodeReport>,
+    ) -> Vec<NodeReport> {
+        report::of(plan, turns, waiting)
     }
 
     fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker> {

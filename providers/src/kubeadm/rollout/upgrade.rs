@@ -17,14 +17,14 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::{
-    MachineAction, MachineTurn, ObjectChange, PartUpgrade, PostponedUpgrade, Protection,
-    UpgradeState, UpgradedPart,
+    MachineAction, MachineTurn, ObjectChange, PartUpgrade, Protection, UpgradeObstacle,
+    UpgradeState, UpgradedPart, WaitReason,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, kind, removal, rollout_of, soak, upgrade_state};
+use super::{RolloutPlanner, TurnKind, kind, removal, report, rollout_of, soak, upgrade_state};
 use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -126,17 +126,16 @@ impl<'a> RolloutPlanner<'a> {
         let Some(rollout) = self.cluster_of(cluster) else { return };
         let mut nodes = match self.running_nodes(cluster, configured) {
             Ok(nodes) => nodes,
-            Err(why) => return self.postpone(rollout, postponed(&why)),
+            Err(obstacle) => return self.postpone_all(cluster, obstacle),
         };
         if !nodes.iter().any(|node| node.needs_upgrade() && node.job.is_some()) {
             return;
         }
-        if let Some(why) =
+        if let Some(obstacle) =
             self.missing_node(configured, &nodes).or_else(|| self.other_work(cluster))
         {
-            return self.postpone(rollout, postponed(&why));
+            return self.postpone_all(cluster, obstacle);
         }
-        self.defer_workers_under_repair(rollout, &mut nodes);
         let versions: Vec<&NodeVersions> =
             nodes.iter().map(|node| &node.upgrade.versions).collect();
         let Some(to) = nodes.first().map(|node| &node.upgrade.to) else { return };
@@ -146,6 +145,7 @@ impl<'a> RolloutPlanner<'a> {
             None => way_forward(),
         };
         nodes.retain(UpgradingNode::needs_upgrade);
+        self.defer_workers_under_repair(&mut nodes, state);
         // Each turn waits until its node works, so the later ones can count on it.
         let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
         let rollout =
@@ -174,12 +174,25 @@ impl<'a> RolloutPlanner<'a> {
         self.result.protections.push((first_job, protection));
     }
 
-    /// Records that nodes keep their version, for the reason that the `warning` gives. A plan that
-    /// looked complete would leave the irreversible upgrade to the next unrelated apply.
-    fn postpone(&mut self, rollout: &KubernetesRollout, warning: Diagnostic) {
-        let cluster = rollout.cluster.name.clone();
-        self.result.postponed.push(PostponedUpgrade { cluster, reason: warning.detail.clone() });
-        self.result.warnings.push(warning);
+    /// Reports that all nodes of a `kubeadm_cluster` keep their version. A plan that looked
+    /// complete would leave the irreversible upgrade to the next unrelated apply.
+    fn postpone_all(&mut self, cluster: &ObjectChange<'_>, obstacle: UpgradeObstacle) {
+        let reason = WaitReason::UpgradeBlocked(obstacle);
+        let nodes = self.node_objects(cluster);
+        let versions: Vec<NodeVersions> =
+            nodes.iter().filter_map(|node| NodeVersions::of(node.before?)).collect();
+        let Some(to) = nodes.iter().find_map(|node| wanted_version(node.after?)) else { return };
+        let state = upgrade_state::of(&Vec::from_iter(&versions), &to);
+        let waiting =
+            nodes.iter().filter_map(|node| report::waiting_upgrade(node, &state, &reason));
+        self.result.waiting.extend(waiting);
+        self.result.warnings.push(postponed(&reason));
+    }
+
+    /// Returns the `kubeadm_node` objects of a `kubeadm_cluster`.
+    fn node_objects(&self, cluster: &ObjectChange<'_>) -> Vec<&'a ObjectChange<'a>> {
+        let nodes = self.plan.objects.iter().filter(|object| kind(object) == "kubeadm_node");
+        nodes.filter(|node| node.addr.module == cluster.addr.module).collect()
     }
 
     /// Returns the nodes that kubeadm has set up, if they declare a version.
@@ -190,11 +203,9 @@ impl<'a> RolloutPlanner<'a> {
         &self,
         cluster: &ObjectChange<'_>,
         configured: &Value,
-    ) -> Result<Vec<UpgradingNode<'a>>, String> {
-        let module =
-            self.plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
+    ) -> Result<Vec<UpgradingNode<'a>>, UpgradeObstacle> {
         let mut nodes = Vec::new();
-        for object in module.filter(|object| kind(object) == "kubeadm_node") {
+        for object in self.node_objects(cluster) {
             let Some((before, after)) = object.before.zip(object.after) else { continue };
             let Some(to) = wanted_version(after) else { continue };
             let Some(versions) = NodeVersions::of(before) else { continue };
@@ -213,7 +224,10 @@ impl<'a> RolloutPlanner<'a> {
             match node {
                 Ok(node) => nodes.push(node),
                 Err(why) if is_behind => {
-                    return Err(format!("{} cannot be upgraded: {why}", object.addr));
+                    return Err(UpgradeObstacle::UnknownSettings {
+                        object: object.addr.clone(),
+                        why,
+                    });
                 }
                 // It has nothing to do. If others have, `missing_node` names it.
                 Err(_) => {}
@@ -225,8 +239,8 @@ impl<'a> RolloutPlanner<'a> {
     /// Leaves out the workers that this plan repairs, with steps for the version that they have.
     fn defer_workers_under_repair(
         &mut self,
-        rollout: &KubernetesRollout,
         nodes: &mut Vec<UpgradingNode<'_>>,
+        state: &UpgradeState,
     ) {
         let mut repaired = BTreeSet::new();
         for object in &self.plan.objects {
@@ -234,37 +248,47 @@ impl<'a> RolloutPlanner<'a> {
                 repaired.extend(object.after.and_then(Host::of_object).map(|host| host.address()));
             }
         }
-        let is_repaired = |node: &mut UpgradingNode<'_>| {
-            node.needs_upgrade() && repaired.contains(&node.machine.host.address())
-        };
+        let is_repaired =
+            |node: &mut UpgradingNode<'_>| repaired.contains(&node.machine.host.address());
         let deferred: Vec<_> = nodes.extract_if(.., is_repaired).collect();
-        if !deferred.is_empty() {
-            let names: Vec<&str> = deferred.iter().map(|node| node.machine.name.as_str()).collect();
-            self.postpone(rollout, repaired_first(&names.join(", ")));
+        if deferred.is_empty() {
+            return;
         }
+        for object in &self.plan.objects {
+            if deferred.iter().any(|node| node.addr == object.addr) {
+                let waiting = report::waiting_upgrade(object, state, &WaitReason::Repair);
+                self.result.waiting.extend(waiting);
+            }
+        }
+        let names: Vec<&str> = deferred.iter().map(|node| node.machine.name.as_str()).collect();
+        self.result.warnings.push(repaired_first(&names.join(", ")));
     }
 
     /// Says which control plane node cannot take part. It would come back with an API server that
     /// is older than the kubelets, and the cluster has one API server less to spare.
-    fn missing_node(&self, cluster: &Value, nodes: &[UpgradingNode<'_>]) -> Option<String> {
+    fn missing_node(
+        &self,
+        cluster: &Value,
+        nodes: &[UpgradingNode<'_>],
+    ) -> Option<UpgradeObstacle> {
         let takes_part = |name: &str| {
             let node = nodes.iter().find(|node| node.machine.name == name);
             node.is_some_and(|node| node.job.is_some() || !node.needs_upgrade())
         };
         let missing =
             cluster::node_hosts(cluster).into_iter().find(|node| !takes_part(&node.name))?;
-        let why = match decide(&missing.name, self.state_of(&missing), NodeDemand::NewVersion) {
-            NodeChange::Wait => "is unreachable or excluded",
-            NodeChange::SetUp => "has yet to join",
-            NodeChange::LeaveStopped => "has no manifest for its API server",
-            _ => "is left out of this plan",
-        };
-        Some(format!("{} {why}", missing.name))
+        let change = decide(&missing.name, self.state_of(&missing), NodeDemand::NewVersion);
+        Some(match change {
+            NodeChange::Wait => UpgradeObstacle::NodeMissing(missing.name),
+            NodeChange::SetUp => UpgradeObstacle::NodeNotJoined(missing.name),
+            NodeChange::LeaveStopped => UpgradeObstacle::NodeStopped(missing.name),
+            _ => UpgradeObstacle::NodeLeftOut(missing.name),
+        })
     }
 
     /// Says what else the plan does that comes first. It may be the repair that the upgrade needs,
     /// and its steps are made for the versions that the nodes have now.
-    fn other_work(&self, cluster: &ObjectChange<'_>) -> Option<String> {
+    fn other_work(&self, cluster: &ObjectChange<'_>) -> Option<UpgradeObstacle> {
         let comes_first = |object: &&ObjectChange<'_>| {
             if object.apply.is_some_and(|(_, planned)| !planned.member_changes.is_empty()) {
                 return true;
@@ -275,7 +299,7 @@ impl<'a> RolloutPlanner<'a> {
             is_of_cluster && changes_hosts(object) && !self.workers.is_repair(object)
         };
         let first = self.plan.objects.iter().find(comes_first)?;
-        Some(format!("the change of {} comes first", first.addr))
+        Some(UpgradeObstacle::OtherChange(first.addr.clone()))
     }
 
     /// Returns the steps that upgrade the components and the add-ons.
@@ -610,8 +634,8 @@ fn changes_hosts(object: &ObjectChange<'_>) -> bool {
     object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
 }
 
-fn postponed(why: &str) -> Diagnostic {
-    let detail = format!("This plan upgrades no node, because {why}.");
+fn postponed(reason: &WaitReason) -> Diagnostic {
+    let detail = reason.describe("all nodes");
     let help = help!(
         "Once that is settled, run `{}` again to go on with the upgrade.",
         Quorate::Apply.scope(Scope::AsWritten)
@@ -620,7 +644,7 @@ fn postponed(why: &str) -> Diagnostic {
 }
 
 fn repaired_first(names: &str) -> Diagnostic {
-    let detail = format!("This plan repairs {names}, whose kubelet keeps its version for now.");
+    let detail = WaitReason::Repair.describe(names);
     let help = help!("To upgrade it, run `{}` again.", Quorate::Apply.scope(Scope::AsWritten));
     Diagnostic::warning("Upgrade of a worker is postponed", detail).help(help)
 }
