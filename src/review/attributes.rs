@@ -9,6 +9,7 @@ use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Op;
 
 use super::Detail;
+use super::resource_type::ResourceType;
 use super::row::{Mark, Row};
 use super::schemas::{attr, schema};
 use super::sections::host_of;
@@ -84,7 +85,9 @@ pub fn is_hidden(
     let is_implied = match object.change.action() {
         // The steps show what is removed, unless the object exists only in the state.
         Action::Delete => goal == Goal::Destroy || schema(kind).is_some(),
-        Action::Create => kind.starts_with("pki_") && IMPLIED_CERTIFICATE_ATTRS.contains(&name),
+        Action::Create => {
+            ResourceType::of(&object.addr).is_pki() && IMPLIED_CERTIFICATE_ATTRS.contains(&name)
+        }
         _ => false,
     };
     is_implied || is_derived(object, name, old, new)

@@ -12,6 +12,7 @@ use quorate_providers::pki::shortened_lifetime;
 use serde::Serialize;
 
 use super::access::is_routine;
+use super::resource_type::ResourceType::{self, *};
 use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Baseline, Comparison, text};
@@ -144,7 +145,7 @@ fn reverts_drift(object: &PlannedObject) -> bool {
     object.drift.is_some()
         && !object.is_resumed
         && !object.change.steps().is_empty()
-        && &*object.addr.block.kind != "etcd_cluster"
+        && ResourceType::of(&object.addr) != EtcdCluster
 }
 
 /// Describes the settings of existing objects that belong to no cluster, with their values.
@@ -166,14 +167,14 @@ pub fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
     if is_member(addr) {
         return settings.map(|setting| (Reconfigure, format!("Change {setting}"))).collect();
     }
-    let (kind, owner) = match comparison.kind() {
-        "container_runtime" => (Reconfigure, "the runtime's".to_owned()),
+    let (kind, owner) = match comparison.resource_type() {
+        ContainerRuntime => (Reconfigure, "the runtime's".to_owned()),
         _ if !comparison.is_generated => (Other, format!("{},", addr.config())),
         // These are the default packages, because any others are not routine.
-        "host_package" if comparison.is_new() => return Vec::new(),
+        HostPackage if comparison.is_new() => return Vec::new(),
         _ if is_in_snapshot_job(addr) => (Snapshots, "the snapshot job's".to_owned()),
-        "pki_certificate" => (Certificates, "the certificates'".to_owned()),
-        "kubelet_dropin" => (Reconfigure, "the kubelet's".to_owned()),
+        PkiCertificate => (Certificates, "the certificates'".to_owned()),
+        KubeletDropin => (Reconfigure, "the kubelet's".to_owned()),
         _ => (Other, format!("{},", addr.block)),
     };
     // The field `Access` has the other settings.
@@ -338,14 +339,14 @@ fn version_change(member: &PlannedObject) -> Option<Described> {
 fn of_object(object: &PlannedObject) -> Option<Described> {
     let before = object.change.before();
     let after = object.change.after();
-    let (kind, text) = match (&*object.addr.block.kind, BuiltinBlock::of(&object.addr)) {
-        ("etcd_cluster", _) => return uploads(before, after?),
+    let (kind, text) = match (ResourceType::of(&object.addr), BuiltinBlock::of(&object.addr)) {
+        (EtcdCluster, _) => return uploads(before, after?),
         _ if object.change.steps().is_empty() => return None,
         _ if object.change.restarts_members() => {
             (Reconfigure, "Restart the kubelet, and with it etcd")
         }
-        ("pki_certificate", _) if after.is_some() => return Some(new_certificate(before, after?)),
-        ("pki_crl", _) => (Revocation, "Change the list of revoked certificates"),
+        (PkiCertificate, _) if after.is_some() => return Some(new_certificate(before, after?)),
+        (PkiCrl, _) => (Revocation, "Change the list of revoked certificates"),
         (_, Some(BuiltinBlock::FirewallRules)) if after.is_none() => {
             (Firewall, "Remove the firewall rules")
         }

@@ -10,7 +10,6 @@ use quorate_engine::value::Value;
 use quorate_providers::attrs;
 use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::kube_formats::fields::{self, Fields};
-use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::resource::{join, manifest};
 use quorate_providers::kubeadm::spec::{api_proxy, pod_ranges};
 use quorate_providers::kubeadm::status::Kubernetes;
@@ -19,6 +18,7 @@ use serde_json::Value as Json;
 
 use super::access::is_flannel_of_init;
 use super::preparation;
+use super::resource_type::ResourceType;
 use super::schemas::is_member;
 use super::settings::{is_member_or_node, previous, text};
 use super::timeline::load_balancer;
@@ -49,7 +49,7 @@ impl Creation {
         let mut creation =
             Creation { hosts: preparation::of_new_cluster(plan), ..Creation::default() };
         let mut sealed = Vec::new();
-        let mut new_cas = created(plan, "pki_ca");
+        let mut new_cas = created(plan, ResourceType::PkiCa);
         if new_cas.any(|ca| ca.attr("sealed_key").is_some_and(|key| !key.is_null())) {
             sealed.push("etcd's CA key");
         }
@@ -105,7 +105,9 @@ impl Creation {
 
 /// Returns true for the `kubeadm_cluster` of a cluster that does not exist yet.
 pub fn creates_kubernetes(nodes: &[NodeReport], object: &PlannedObject) -> bool {
-    *object.addr.block.kind == *CLUSTER && first_node(nodes, object).is_some()
+    ResourceType::of(&object.addr) == ResourceType::KubeadmCluster
+        && previous(object).is_none()
+        && first_node(nodes, object).is_some()
 }
 
 /// Returns the node on which the cluster of an object is created.
@@ -133,7 +135,8 @@ pub fn cluster_fields(cluster: &Value) -> Fields {
 
 /// Names the version and the nodes of a new Kubernetes cluster, among its `objects`.
 pub fn describe_kubernetes(cluster: &Value, objects: &[&PlannedObject]) -> String {
-    let joins = objects.iter().filter(|object| &*object.addr.block.kind == "kubeadm_join");
+    let joins =
+        objects.iter().filter(|object| ResourceType::of(&object.addr) == ResourceType::KubeadmJoin);
     let (workers, control_plane): (Vec<&Value>, Vec<&Value>) =
         joins.filter_map(|object| object.change.after()).partition(|node| join::is_worker(node));
     let names = |nodes: &[&Value]| some_of(nodes.iter().filter_map(|it| text(it, "node_name")));
@@ -153,8 +156,8 @@ pub fn describe_kubernetes(cluster: &Value, objects: &[&PlannedObject]) -> Strin
 }
 
 /// Returns the attributes of the new objects of a type that change their host or the state.
-fn created<'p>(plan: &'p Plan, kind: &'p str) -> impl Iterator<Item = &'p Value> {
-    let objects = plan.objects.iter().filter(move |object| *object.addr.block.kind == *kind);
+fn created(plan: &Plan, kind: ResourceType) -> impl Iterator<Item = &Value> {
+    let objects = plan.objects.iter().filter(move |object| ResourceType::of(&object.addr) == kind);
     let new = objects.filter(|object| object.change.action() == Action::Create);
     new.filter(|object| !object.change.steps().is_empty()).filter_map(|it| it.change.after())
 }
@@ -170,7 +173,9 @@ fn order(plan: &Plan, cluster: &PlannedObject, creates_etcd: bool) -> String {
     if own.clone().filter(|object| is_member_or_node(object)).count() > 1 {
         steps.push("join the other nodes".to_owned());
     }
-    for object in own.filter(|object| *object.addr.block.kind == *manifest::KIND) {
+    for object in
+        own.filter(|object| ResourceType::of(&object.addr) == ResourceType::KubernetesManifest)
+    {
         if is_flannel_of_init(plan, object) {
             steps.push("install Flannel and kube-router".to_owned());
         } else if let Some(name) = object.change.after().and_then(manifest::name_of) {

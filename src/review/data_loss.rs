@@ -7,11 +7,11 @@ use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::{Disruption, Drain};
 use quorate_engine::scope::Goal;
 use quorate_engine::world::{Host, Op, Step};
-use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::recovery::has_encryption_keys;
 use serde_json::Value as Json;
 
 use super::SealedKeys;
+use super::resource_type::ResourceType;
 use super::sections::host_of;
 use super::settings::text;
 use crate::wording::text::some_of;
@@ -147,7 +147,7 @@ fn lost_key(plan: &Plan, object: &PlannedObject) -> Option<Help> {
         help!(" (to rename it instead, first run `{}`)", Quorate::StateMv)
     });
     let mut line = Help::from(keys.description) + hint;
-    if *addr.block.kind == *CLUSTER && has_encryption_keys(before) {
+    if ResourceType::of(addr) == ResourceType::KubeadmCluster && has_encryption_keys(before) {
         line += help!(
             ". Without them, the encrypted data in all snapshots is unreadable. To keep them, \
              first run: {}",

@@ -16,6 +16,7 @@ use super::attributes::is_hidden;
 use super::node_changes::{has_notes_in_summary, outside_change};
 use super::object_diff::mark;
 use super::pem::planned_certificate;
+use super::resource_type::ResourceType;
 use super::row::{Kind, Mark, Row};
 use super::sections::{host_label, host_of, is_state_only};
 use super::settings::KUBERNETES_DOCUMENTS;
@@ -207,7 +208,7 @@ fn is_repeated_kubernetes_setting(
 ) -> bool {
     let is_document = KUBERNETES_DOCUMENTS.contains(&name);
     // Each node has a copy of the settings of its `kubeadm_cluster`.
-    if &*object.addr.block.kind == "kubeadm_node" {
+    if ResourceType::of(&object.addr) == ResourceType::KubeadmNode {
         return is_document || name == "control_plane_files";
     }
     if !is_document || object.change.before().is_none() {

@@ -25,6 +25,7 @@ mod pieces;
 mod preparation;
 mod recipients;
 mod removed_machines;
+mod resource_type;
 mod rollback;
 pub mod rollout;
 mod row;

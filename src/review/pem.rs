@@ -5,6 +5,7 @@ use quorate_engine::value::Value;
 use quorate_providers::pki::preview;
 use quorate_providers::tls::Certificate;
 
+use super::resource_type::ResourceType;
 use crate::wording::text::count;
 
 const CERTIFICATE: &str = "CERTIFICATE";
@@ -93,7 +94,11 @@ pub fn planned_certificate(kind: &str, object: &Value) -> Vec<String> {
     let hours = usize::try_from(planned.lifetime.whole_hours()).unwrap_or_default();
     let validity = if hours % 24 == 0 { count(hours / 24, "day") } else { count(hours, "hour") };
     let uses: Vec<&str> = planned.uses.iter().map(|name| name.trim_end_matches("Auth")).collect();
-    let uses = if kind == "pki_ca" { "CA".to_owned() } else { uses.join(" and ") };
+    let uses = if ResourceType::named(kind) == ResourceType::PkiCa {
+        "CA".to_owned()
+    } else {
+        uses.join(" and ")
+    };
     let uses = if uses.is_empty() { uses } else { format!(", {uses}") };
     let certificate = format!("certificate {}, {validity}{uses}", planned.subject);
     let names = planned.alt_names.join(", ");

@@ -12,13 +12,14 @@ use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::host::{package, runtime};
 
 use super::grouped;
+use super::resource_type::ResourceType;
 use super::sections::host_of;
 use crate::wording::text::{count, some_of};
 
 /// Describes the preparation of the hosts of a new cluster.
 pub fn of_new_cluster(plan: &Plan) -> Vec<String> {
     let mut lines = Vec::from_iter(software(plan));
-    let mut kernels = created(plan, "host_kernel").filter(|kernel| has_effect(kernel));
+    let mut kernels = created(plan, ResourceType::HostKernel).filter(|kernel| has_effect(kernel));
     if let Some(kernel) = kernels.find_map(|kernel| kernel.change.after()) {
         let modules = count(attrs::texts(kernel, "modules").len(), "kernel module");
         let sysctls = kernel.attr("sysctls").and_then(Value::entries).map_or(0, BTreeMap::len);
@@ -33,7 +34,7 @@ pub fn of_new_cluster(plan: &Plan) -> Vec<String> {
 
 /// `Install containerd 2.3.8 (not on cp0), runc 1.6.1 (not on cp0), haproxy`
 fn software(plan: &Plan) -> Option<String> {
-    let runtimes: Vec<&PlannedObject> = created(plan, "container_runtime").collect();
+    let runtimes: Vec<&PlannedObject> = created(plan, ResourceType::ContainerRuntime).collect();
     let mut releases = BTreeMap::new();
     for object in &runtimes {
         for release in object.change.planned().into_iter().flat_map(runtime::installed_releases) {
@@ -49,13 +50,14 @@ fn software(plan: &Plan) -> Option<String> {
             format!("{release} (not on {})", some_of(all_hosts.difference(&hosts)))
         });
     }
-    let packages = created(plan, "host_package").filter_map(|object| object.change.planned());
+    let packages =
+        created(plan, ResourceType::HostPackage).filter_map(|object| object.change.planned());
     software.extend(packages.flat_map(package::installed_names).collect::<BTreeSet<String>>());
     if software.is_empty() { None } else { Some(format!("Install {}", software.join(", "))) }
 }
 
-fn created<'p>(plan: &'p Plan, kind: &'p str) -> impl Iterator<Item = &'p PlannedObject> {
-    let objects = plan.objects.iter().filter(move |object| *object.addr.block.kind == *kind);
+fn created(plan: &Plan, kind: ResourceType) -> impl Iterator<Item = &PlannedObject> {
+    let objects = plan.objects.iter().filter(move |object| ResourceType::of(&object.addr) == kind);
     objects.filter(|object| object.change.action() == Action::Create)
 }
 
@@ -77,11 +79,11 @@ enum Part {
 
 impl Part {
     fn of(object: &PlannedObject) -> Part {
-        match &*object.addr.block.kind {
-            "container_runtime" if is_managed_runtime(object) => Part::Runtime,
-            "container_runtime" => Part::NetworkTools,
-            "host_package" => Part::Packages,
-            "host_kernel" => Part::Kernel,
+        match ResourceType::of(&object.addr) {
+            ResourceType::ContainerRuntime if is_managed_runtime(object) => Part::Runtime,
+            ResourceType::ContainerRuntime => Part::NetworkTools,
+            ResourceType::HostPackage => Part::Packages,
+            ResourceType::HostKernel => Part::Kernel,
             _ if &*object.addr.block.name == "proxy" => Part::Proxy,
             _ => Part::RuntimeSettings,
         }

@@ -4,8 +4,8 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Plan, StateAccess};
 use quorate_engine::state::RecipientChange;
 use quorate_operations::backup::bucket::Bucket;
-use quorate_providers::kubeadm;
 
+use super::resource_type::ResourceType;
 use super::{Access, AccessKind};
 use crate::keys::signing::FILE;
 
@@ -45,7 +45,7 @@ fn kept_after_removal(plan: &Plan) -> Vec<String> {
 }
 
 fn kept_keys(addr: &InstanceAddr) -> String {
-    if *addr.block.kind == *kubeadm::CLUSTER {
+    if ResourceType::of(addr) == ResourceType::KubeadmCluster {
         return format!(
             "the Kubernetes keys of {addr}, and stay administrators until you replace that cluster"
         );

@@ -17,12 +17,12 @@ use quorate_providers::builtin_block::is_in_snapshot_job;
 use quorate_providers::etcd::EtcdRelease;
 use quorate_providers::kube_formats::taint::Taint;
 use quorate_providers::kube_formats::version::minor_of;
-use quorate_providers::kubeadm::resource::manifest;
-use quorate_providers::kubeadm::resource::user::{self, User};
+use quorate_providers::kubeadm::resource::user::User;
 use serde::Serialize;
 
 use super::access::{Access, AccessKind, is_routine};
 use super::changes::{ChangeKind, converts, releases};
+use super::resource_type::ResourceType;
 use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Comparison, Setting, is_member_or_node, previous};
@@ -298,10 +298,10 @@ impl Review<'_> {
 
     fn settings(&mut self, comparison: &Comparison<'_>) {
         let object = comparison.object;
-        if comparison.kind() == user::KIND {
+        if comparison.resource_type() == ResourceType::KubernetesUser {
             return self.user(object);
         }
-        if comparison.kind() == manifest::KIND {
+        if comparison.resource_type() == ResourceType::KubernetesManifest {
             let declared = |side: Option<&Value>| side?.attr("manifest").cloned();
             if declared(previous(object)) != declared(comparison.after()) {
                 let how = "Revert the commit and apply, and then delete any new Kubernetes object";
@@ -315,7 +315,7 @@ impl Review<'_> {
             return;
         }
         // A CA matters through the members that trust it, which have their own verdict.
-        if comes_or_goes && comparison.kind() == "pki_ca" {
+        if comes_or_goes && comparison.resource_type() == ResourceType::PkiCa {
             return;
         }
         for setting in comparison.settings.iter().filter(|setting| !is_repair(object, setting)) {
@@ -336,7 +336,7 @@ impl Review<'_> {
         if comparison.is_generated && is_in_snapshot_job(addr) {
             return true;
         }
-        match (comparison.kind(), setting.attribute.as_str()) {
+        match (comparison.resource_type(), setting.attribute.as_str()) {
             // That flag moves data.
             (_, "extra_args") if setting.key == "wal-dir" => false,
             (_, "extra_args" | "extra_envs" | "unit_settings") => is_routine(comparison, setting),
@@ -344,15 +344,16 @@ impl Review<'_> {
             (_, "taints") => true,
             // Once Secrets are encrypted, the list of keys cannot become empty again.
             (_, "encryption_keys") => setting.old.is_some(),
-            ("kubeadm_cluster" | "kubeadm_node", "kubernetes_version" | "emulating_version") => {
-                self.changes_kubernetes_release()
-            }
+            (
+                ResourceType::KubeadmCluster | ResourceType::KubeadmNode,
+                "kubernetes_version" | "emulating_version",
+            ) => self.changes_kubernetes_release(),
             // That package comes and goes with the rules of `vxlan_firewall`.
-            ("host_package", "names") if comparison.is_generated => {
+            (ResourceType::HostPackage, "names") if comparison.is_generated => {
                 setting.elements().is_some_and(|names| names.added == ["nftables"])
             }
             // A new minor version of containerd can migrate its database.
-            ("container_runtime", _) if setting.key == "version" => {
+            (ResourceType::ContainerRuntime, _) if setting.key == "version" => {
                 let [old, new] = [setting.old_text(), setting.new_text()]
                     .map(|version| Some(version?.rsplit_once('.')?.0));
                 old.is_some() && old == new

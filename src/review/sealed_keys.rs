@@ -4,9 +4,9 @@ use quorate_engine::addr::{InstanceAddr, Key, shell_quoted};
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 use quorate_engine::plan::{Change, Plan};
 use quorate_engine::value::Value;
-use quorate_providers::kubeadm;
 use serde::Serialize;
 
+use super::resource_type::ResourceType;
 use super::schemas::schema;
 
 /// The keys of one object, of which the state may have the only copy.
@@ -34,7 +34,7 @@ impl SealedKeys {
         let address = addr.to_string();
         let quoted = shell_quoted(addr);
         let name = file_name(addr);
-        if *addr.block.kind == *kubeadm::CLUSTER {
+        if ResourceType::of(addr) == ResourceType::KubeadmCluster {
             return Some(SealedKeys {
                 description: format!("the Kubernetes keys of {address}"),
                 export_command: Quorate::KubernetesExportKeys

@@ -9,6 +9,7 @@ use quorate_providers::pki::preview;
 use quorate_providers::tls::Certificate;
 
 use super::{Access, AccessKind};
+use crate::review::resource_type::ResourceType;
 use crate::review::settings::{Comparison, Setting, is_member_or_node, text};
 
 /// The attributes with a CA bundle, each with the process that loads it.
@@ -21,7 +22,7 @@ const BUNDLES: [(&str, &str); 3] = [
 /// Compares the CA bundles of an object by fingerprint, because anyone can copy a CA's name.
 pub fn trusted_cas(comparison: &Comparison<'_>) -> Vec<Access> {
     // Its attribute of the same name is the result of `kubeadm init`.
-    if comparison.kind() == "kubeadm_cluster" {
+    if comparison.resource_type() == ResourceType::KubeadmCluster {
         return Vec::new();
     }
     let Some((before, after)) = comparison.old().zip(comparison.after()) else { return Vec::new() };
@@ -68,7 +69,7 @@ pub(super) fn cas(pem: &str) -> Option<BTreeMap<String, String>> {
 /// Describes a new certificate, except those that a built-in module gives to its own members and
 /// control plane nodes, which have a line already.
 pub fn new_holder(plan: &Plan, certificate: &Comparison<'_>) -> Option<Access> {
-    if certificate.kind() != "pki_certificate" || !certificate.is_new() {
+    if certificate.resource_type() != ResourceType::PkiCertificate || !certificate.is_new() {
         return None;
     }
     let addr = &certificate.object.addr;

@@ -3,10 +3,10 @@
 //! `quorate init` writes them. Listing them would bury the few lines of a first plan that matter.
 
 use quorate_engine::plan::{Plan, PlannedObject};
-use quorate_providers::kubeadm::resource::manifest::KIND;
 use quorate_providers::kubeadm::spec::pod_network::{Backend, cni_file};
 
 use crate::review::creation::{cluster_fields, creates_kubernetes};
+use crate::review::resource_type::ResourceType::{self, *};
 use crate::review::settings::{Comparison, Setting, text};
 
 /// A file that `init` writes beside `main.hcl`.
@@ -35,11 +35,11 @@ const NODE_SYSCTLS: [&str; 3] = [
 /// Returns true if a new object's setting is harmless with this value.
 pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> bool {
     let value = setting.new_text().unwrap_or_default();
-    match (comparison.kind(), setting.attribute.as_str()) {
-        ("host_kernel", "modules") => setting.elements().is_some_and(|modules| {
+    match (comparison.resource_type(), setting.attribute.as_str()) {
+        (HostKernel, "modules") => setting.elements().is_some_and(|modules| {
             modules.added.iter().all(|module| NODE_MODULES.contains(module))
         }),
-        ("host_kernel", "sysctls") => NODE_SYSCTLS.contains(&setting.key.as_str()) && value == "1",
+        (HostKernel, "sysctls") => NODE_SYSCTLS.contains(&setting.key.as_str()) && value == "1",
         (_, "cluster_configuration") => match setting.key.split_once(".extraArgs.") {
             Some((_, flag)) => is_hardening_flag(flag, value),
             None => {
@@ -60,7 +60,7 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
             let first = setting.new.as_ref().and_then(|keys| keys.elements()?.first()?.as_str());
             first != Some("identity")
         }
-        ("container_runtime", "sandbox_image") => value.starts_with("registry.k8s.io/pause:"),
+        (ContainerRuntime, "sandbox_image") => value.starts_with("registry.k8s.io/pause:"),
         // A node's first taints move no pod.
         (_, "taints") => true,
         _ => false,
@@ -70,7 +70,7 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
 /// Returns true if a `kubernetes_manifest` gives a new cluster the unedited Flannel and
 /// kube-router of `init`.
 pub fn is_flannel_of_init(plan: &Plan, manifest: &PlannedObject) -> bool {
-    if *manifest.addr.block.kind != *KIND {
+    if ResourceType::of(&manifest.addr) != KubernetesManifest {
         return false;
     }
     let mut own = plan.objects.iter().filter(|object| object.addr.module == manifest.addr.module);

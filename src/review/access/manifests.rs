@@ -6,6 +6,7 @@ use quorate_providers::kube_formats::manifest::Object;
 use quorate_providers::kubeadm::resource::manifest;
 
 use super::{Access, AccessKind};
+use crate::review::resource_type::ResourceType;
 use crate::review::settings::Comparison;
 
 /// The most objects that are named. More would bury the grants, and the steps name them all.
@@ -14,7 +15,7 @@ const MAX_NAMED: usize = 6;
 /// Returns a line for each role binding, one for the images, and one for the objects. Returns
 /// `None` if the change applies no object.
 pub fn access(comparison: &Comparison<'_>) -> Option<Vec<Access>> {
-    if comparison.kind() != manifest::KIND {
+    if comparison.resource_type() != ResourceType::KubernetesManifest {
         return None;
     }
     let steps = comparison.object.change.steps().into_iter();

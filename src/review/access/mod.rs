@@ -30,6 +30,7 @@ use super::schemas::is_member;
 use super::sections::host_of;
 use super::settings::{Comparison, previous};
 use super::{cluster_name, grouped, recipients};
+use crate::review::resource_type::ResourceType;
 
 pub use initial::is_flannel_of_init;
 pub use routine::is_routine;
@@ -223,7 +224,7 @@ fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
         }
         all.extend(sentences::of(plan, comparison, setting));
     }
-    if comparison.kind() == "kubeadm_cluster" && comparison.is_new() {
+    if comparison.resource_type() == ResourceType::KubeadmCluster && comparison.is_new() {
         let description = "The recipients of the state can decrypt the keys of Kubernetes";
         all.push(Access::grant(AccessKind::StateRecipient, description));
     }

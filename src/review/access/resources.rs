@@ -3,6 +3,7 @@
 //! Quorate cannot tell a message of the day from an SSH key or a cron job, so it names them all.
 
 use super::{Access, AccessKind};
+use crate::review::resource_type::ResourceType::*;
 use crate::review::settings::{Baseline, Comparison, text};
 
 /// Describes a handwritten resource that is created or deleted. Returns `None` for any other
@@ -11,13 +12,11 @@ pub fn access(comparison: &Comparison<'_>) -> Option<Access> {
     if comparison.is_generated {
         return None;
     }
-    let (kind, create, delete, identifier) = match comparison.kind() {
-        "host_file" => (AccessKind::File, "Write the file", "Remove the file", "path"),
-        "host_directory" => {
-            (AccessKind::File, "Set up the directory", "Remove the directory", "path")
-        }
-        "systemd_service" => (AccessKind::Command, "Set up the unit", "Stop the unit", "name"),
-        "host_system_user" => (AccessKind::Host, "Add the user", "Remove the user", "name"),
+    let (kind, create, delete, identifier) = match comparison.resource_type() {
+        HostFile => (AccessKind::File, "Write the file", "Remove the file", "path"),
+        HostDirectory => (AccessKind::File, "Set up the directory", "Remove the directory", "path"),
+        SystemdService => (AccessKind::Command, "Set up the unit", "Stop the unit", "name"),
+        HostSystemUser => (AccessKind::Host, "Add the user", "Remove the user", "name"),
         _ => return None,
     };
     let name = text(comparison.after().or(comparison.old())?, identifier);

@@ -7,6 +7,7 @@ use quorate_providers::downloads::Product;
 
 use super::initial;
 use crate::review::changes::releases;
+use crate::review::resource_type::ResourceType::*;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Baseline, Comparison, Setting};
 
@@ -155,10 +156,10 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
     if is_member(&comparison.object.addr) {
         return is_routine_for_member(comparison, setting);
     }
-    match (comparison.kind(), setting.attribute.as_str()) {
+    match (comparison.resource_type(), setting.attribute.as_str()) {
         (_, "cluster_configuration") => is_routine_cluster_field(setting),
-        ("host_kernel", "sysctls") => setting.key.starts_with("fs.inotify."),
-        ("container_runtime", "containerd" | "runc" | "cni_plugins") => setting.key == "version",
+        (HostKernel, "sysctls") => setting.key.starts_with("fs.inotify."),
+        (ContainerRuntime, "containerd" | "runc" | "cni_plugins") => setting.key == "version",
         (_, "kubelet_configuration") => is_routine_kubelet_field(setting),
         (
             _,
@@ -168,16 +169,16 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
             | "ignore_preflight_errors"
             | "stacked",
         )
-        | ("etcd_cluster", _)
-        | ("pki_ca", "common_name" | "labels")
-        | ("pki_ca" | "pki_certificate", "algorithm" | "validity_hours" | "renew_before_hours")
-        | ("host_file", "schedule" | "keep" | "keep_days" | "region" | "overwrite")
-        | ("host_directory", "force")
-        | ("host_package", "versions" | "hold")
-        | ("host_kernel", "name" | "swap")
-        | ("systemd_service", "stop_on_destroy")
-        | ("kubelet_dropin", "cgroup_driver" | "requires_mounts_for")
-        | ("kubelet_dropin", "tolerate_swap" | "tolerate_cgroup_v1") => true,
+        | (EtcdCluster, _)
+        | (PkiCa, "common_name" | "labels")
+        | (PkiCa | PkiCertificate, "algorithm" | "validity_hours" | "renew_before_hours")
+        | (HostFile, "schedule" | "keep" | "keep_days" | "region" | "overwrite")
+        | (HostDirectory, "force")
+        | (HostPackage, "versions" | "hold")
+        | (HostKernel, "name" | "swap")
+        | (SystemdService, "stop_on_destroy")
+        | (KubeletDropin, "cgroup_driver" | "requires_mounts_for")
+        | (KubeletDropin, "tolerate_swap" | "tolerate_cgroup_v1") => true,
         _ => false,
     }
 }

@@ -7,6 +7,7 @@ use quorate_providers::tls::crl::Serial;
 
 use super::AccessKind::{self, *};
 use super::{Access, imported_names};
+use crate::review::resource_type::ResourceType::*;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Comparison, Elements, Setting, text};
 
@@ -141,27 +142,28 @@ fn subject(comparison: &Comparison<'_>, setting: &Setting) -> (AccessKind, Strin
     let own = |attribute: &str| {
         comparison.after().and_then(|after| text(after, attribute)).unwrap_or(&addr.block.name)
     };
-    let (kind, subject) = match (comparison.kind(), setting.attribute.as_str()) {
+    let (kind, subject) = match (comparison.resource_type(), setting.attribute.as_str()) {
         (_, "host") => (Host, "Where Quorate sends keys and runs commands"),
         (_, "revoked_serials") => (Revocation, "Which certificates etcd rejects"),
         _ if is_member(addr) => subject_for_member(setting),
-        ("host_file", "recipients") => (BackupRecipient, "Who can decrypt new backups"),
-        ("host_file", "endpoint") => (BackupDestination, "Where snapshots go"),
-        ("host_file", "user" | "client_url" | "ca_file" | "cert_file" | "key_file") => {
+        (HostFile, "recipients") => (BackupRecipient, "Who can decrypt new backups"),
+        (HostFile, "endpoint") => (BackupDestination, "Where snapshots go"),
+        (HostFile, "user" | "client_url" | "ca_file" | "cert_file" | "key_file") => {
             (Credential, "How the snapshot job connects to etcd")
         }
-        ("host_file", "content") if comparison.is_generated => {
+        (HostFile, "content") if comparison.is_generated => {
             return (Credential, format!("The credentials file {}", own("path")));
         }
-        ("host_file" | "host_directory", _) => return (File, own("path").to_owned()),
-        ("systemd_service", _) => return (Command, format!("The unit {}", own("name"))),
-        ("host_package", _) => (Software, "Packages that are installed as root"),
-        ("host_kernel", "modules") => (Software, "Code that runs in the kernel"),
-        ("pki_ca", _) => return (Ca, format!("The CA {}", own("common_name"))),
-        ("pki_certificate", _) => {
+        (HostFile | HostDirectory, _) => return (File, own("path").to_owned()),
+        (SystemdService, _) => return (Command, format!("The unit {}", own("name"))),
+        (HostPackage, _) => (Software, "Packages that are installed as root"),
+        (HostKernel, "modules") => (Software, "Code that runs in the kernel"),
+        (PkiCa, _) => return (Ca, format!("The CA {}", own("common_name"))),
+        (PkiCertificate, _) => {
             return (Certificate, format!("The certificate {}", own("cert_path")));
         }
-        (kind, _) if kind.starts_with("kube") => (Kubernetes, "Kubernetes"),
+        (KubeletDropin | KubernetesManifest, _) => (Kubernetes, "Kubernetes"),
+        (other, _) if other.is_kubeadm() => (Kubernetes, "Kubernetes"),
         _ => return (Host, addr.config().to_string()),
     };
     (kind, subject.to_owned())

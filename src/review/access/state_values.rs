@@ -7,6 +7,7 @@ use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
 use super::{Access, AccessKind};
+use crate::review::resource_type::ResourceType;
 use crate::review::settings::is_member_or_node;
 
 const ARGUMENTS: [&str; 2] = ["input", "triggers_replace"];
@@ -20,7 +21,9 @@ pub fn access(plan: &Plan) -> Vec<Access> {
     }
     let mut names = Vec::new();
     for object in &plan.objects {
-        if &*object.addr.block.kind != "terraform_data" || plan.builtin.contains_key(&object.addr) {
+        if ResourceType::of(&object.addr) != ResourceType::TerraformData
+            || plan.builtin.contains_key(&object.addr)
+        {
             continue;
         }
         let is_new = |name: &str| {

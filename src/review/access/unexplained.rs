@@ -9,6 +9,7 @@ use quorate_providers::builtin_block::BuiltinBlock;
 
 use super::certificates::cas;
 use super::{Access, AccessKind};
+use crate::review::resource_type::ResourceType;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Baseline, Comparison, KUBERNETES_DOCUMENTS, text};
 
@@ -26,11 +27,11 @@ pub fn access(
         return None;
     }
     let differs = |name: &str| old.attr(name) != new.attr(name);
-    let what = match comparison.kind() {
-        "kubeadm_node" if KUBERNETES_DOCUMENTS.into_iter().any(differs) => {
+    let what = match comparison.resource_type() {
+        ResourceType::KubeadmNode if KUBERNETES_DOCUMENTS.into_iter().any(differs) => {
             "kubeadm gets other settings".to_owned()
         }
-        "host_file" if comparison.is_generated && differs("sha256") => {
+        ResourceType::HostFile if comparison.is_generated && differs("sha256") => {
             if is_explained_file(plan, comparison, comparisons, listed) {
                 return None;
             }

@@ -9,6 +9,7 @@ use quorate_engine::value::Value;
 use super::{Comparison, Setting, text};
 use crate::review::changes::{converts, releases};
 use crate::review::removed_machines::revocation_switches;
+use crate::review::resource_type::ResourceType::{self, *};
 use crate::review::schemas::is_member;
 
 /// The clusters of a plan.
@@ -22,8 +23,9 @@ pub struct Members<'p> {
 impl<'p> Members<'p> {
     pub fn of(plan: &'p Plan) -> Members<'p> {
         let objects = plan.objects.iter();
-        let objects = objects
-            .filter(|object| is_member(&object.addr) || &*object.addr.block.kind == "etcd_cluster");
+        let objects = objects.filter(|object| {
+            is_member(&object.addr) || ResourceType::of(&object.addr) == EtcdCluster
+        });
         Members {
             objects: objects.filter_map(|object| object.change.after()).collect(),
             switching: revocation_switches(plan).into_keys().collect(),
@@ -70,18 +72,18 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         .after()
         .and_then(|after| after.attr("content"))
         .is_some_and(|content| !content.is_null());
-    match (comparison.kind(), setting.attribute.as_str()) {
+    match (comparison.resource_type(), setting.attribute.as_str()) {
         // `access::hosts` names each new host, member and node.
         (_, "host") => comparison.is_new(),
-        ("etcd_cluster", "members") | ("kubeadm_join", "cluster" | "node_name") => true,
+        (EtcdCluster, "members") | (KubeadmJoin, "cluster" | "node_name") => true,
         // The line for the version covers these, and the staged files name their source. A new node
         // may have another architecture.
-        ("kubeadm_node", "binary_checksums") => {
+        (KubeadmNode, "binary_checksums") => {
             let [old, new] = [comparison.old(), comparison.after()]
                 .map(|side| text(side?, "kubernetes_version"));
             comparison.is_new() || old != new
         }
-        ("kubeadm_node", "other_api_servers" | "stacked") => true,
+        (KubeadmNode, "other_api_servers" | "stacked") => true,
         (_, "nodes" | "control_planes") => {
             setting.old.is_none() || setting.new.is_none() || !is_node_address(setting)
         }
@@ -90,8 +92,8 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         }),
         // `access::certificates` compares the bundles, and describes a new certificate as a whole.
         (_, "ca_certificate_pem" | "peer_ca_certificate_pem" | "etcd_ca_certificate_pem") => true,
-        ("pki_certificate", _) if comparison.is_new() => true,
-        ("pki_ca", "certificate_pem") => setting.new.as_ref().is_some_and(Value::is_unknown),
+        (PkiCertificate, _) if comparison.is_new() => true,
+        (PkiCa, "certificate_pem") => setting.new.as_ref().is_some_and(Value::is_unknown),
         // A step of a CA rotation has its line. A certificate from an unrelated CA is a new access.
         (_, "ca") if setting.key == "certificate_pem" => {
             match setting.old_text().zip(setting.new_text()) {
@@ -110,17 +112,17 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
             comparison.is_generated
         }
         // These are digests of other settings.
-        ("systemd_service" | "container_runtime", "restart_on" | "reload_on") => true,
+        (SystemdService | ContainerRuntime, "restart_on" | "reload_on") => true,
         // `access::resources` names each object that a step applies.
-        ("kubernetes_manifest", _) => true,
+        (KubernetesManifest, _) => true,
         // `access::users` describes each user as a whole.
-        ("kubernetes_user", _) => true,
-        ("container_runtime", "containerd" | "runc" | "cni_plugins") => {
+        (KubernetesUser, _) => true,
+        (ContainerRuntime, "containerd" | "runc" | "cni_plugins") => {
             follows_from_version(comparison, setting)
         }
         // That file has its own line.
-        ("container_runtime", "environment_file") => true,
-        ("host_file", "sha256") if has_content => true,
+        (ContainerRuntime, "environment_file") => true,
+        (HostFile, "sha256") if has_content => true,
         _ if is_member(&comparison.object.addr) => is_derived_for_member(comparison, setting),
         _ if comparison.is_generated => is_derived_by_module(comparison, setting),
         _ => false,
@@ -185,20 +187,20 @@ fn changes_only_version(member: &Comparison<'_>, setting: &Setting) -> bool {
 }
 
 fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool {
-    match (comparison.kind(), setting.attribute.as_str()) {
+    match (comparison.resource_type(), setting.attribute.as_str()) {
         // The inputs in `local.review` stand for the content, but cannot have a secret.
-        ("host_file", "content") => !setting.is_sensitive(),
-        ("host_file", "source" | "sha256") => true,
+        (HostFile, "content") => !setting.is_sensitive(),
+        (HostFile, "source" | "sha256") => true,
         // The snapshot job and the members have the same values.
-        ("etcd_cluster", "snapshots" | "snapshots_s3") | ("pki_crl", _) => true,
-        ("etcd_cluster", "snapshots_copied") => true,
-        ("etcd_cluster", "ca_file" | "cert_file" | "key_file") => true,
-        ("kubeadm_external_etcd", "member_settings") | ("pki_certificate", "address") => true,
+        (EtcdCluster, "snapshots" | "snapshots_s3") | (PkiCrl, _) => true,
+        (EtcdCluster, "snapshots_copied") => true,
+        (EtcdCluster, "ca_file" | "cert_file" | "key_file") => true,
+        (KubeadmExternalEtcd, "member_settings") | (PkiCertificate, "address") => true,
         // Each `kubeadm_join` shows its own.
-        ("kubeadm_cluster", "node_registration") => true,
-        ("kubeadm_join", "taints" | "kubelet_flags") => false,
+        (KubeadmCluster, "node_registration") => true,
+        (KubeadmJoin, "taints" | "kubelet_flags") => false,
         // These take the user's inputs as they are. Other new objects only connect the module.
-        ("pki_ca" | "kubeadm_cluster", _) | ("host_package", "names") => false,
+        (PkiCa | KubeadmCluster, _) | (HostPackage, "names") => false,
         _ => comparison.is_new(),
     }
 }

@@ -17,6 +17,7 @@ use quorate_engine::value::{Text, Value};
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::kube_formats::fields;
 
+use super::resource_type::ResourceType;
 use super::schemas::{is_member, schema};
 use super::sections::host_label;
 use super::value_diff::names;
@@ -74,7 +75,7 @@ impl<'p> Comparison<'p> {
                 follows_machines: false,
             };
             let mut settings = comparison.own_attributes(&members);
-            if comparison.is_new() && comparison.kind() == "kubeadm_join" {
+            if comparison.is_new() && comparison.resource_type() == ResourceType::KubeadmJoin {
                 settings = without_old_values(settings);
             }
             let (followed, own): (Vec<Setting>, Vec<Setting>) =
@@ -103,6 +104,11 @@ impl<'p> Comparison<'p> {
     }
 
     /// Returns the resource type.
+    pub fn resource_type(&self) -> ResourceType {
+        ResourceType::of(&self.object.addr)
+    }
+
+    /// Returns the name of the resource type.
     pub fn kind(&self) -> &'p str {
         &self.object.addr.block.kind
     }
@@ -195,7 +201,7 @@ pub fn text<'v>(object: &'v Value, name: &str) -> Option<&'v str> {
 
 /// Returns true for an object that makes its host a member of etcd or a node of Kubernetes.
 pub fn is_member_or_node(object: &PlannedObject) -> bool {
-    is_member(&object.addr) || &*object.addr.block.kind == "kubeadm_join"
+    is_member(&object.addr) || ResourceType::of(&object.addr) == ResourceType::KubeadmJoin
 }
 
 /// Returns an object's attributes before the plan, even if it has disappeared from its host.

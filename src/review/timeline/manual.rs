@@ -6,9 +6,9 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 use quorate_providers::attrs;
-use quorate_providers::kubeadm::CLUSTER;
 use quorate_providers::kubeadm::spec::api_proxy;
 
+use crate::review::resource_type::ResourceType;
 use crate::review::settings::text;
 use crate::wording::text::some_of;
 
@@ -23,7 +23,11 @@ impl ManualSteps {
     /// Returns the steps for the Kubernetes clusters that exist and stay.
     pub fn of(plan: &Plan) -> ManualSteps {
         let mut steps = ManualSteps::default();
-        for object in plan.objects.iter().filter(|object| *object.addr.block.kind == *CLUSTER) {
+        for object in plan
+            .objects
+            .iter()
+            .filter(|object| ResourceType::of(&object.addr) == ResourceType::KubeadmCluster)
+        {
             if let Some((old, new)) = object.change.before().zip(object.change.after()) {
                 steps.edit_load_balancer(old, new);
                 steps.follow_key_rotation(old, new);
