@@ -96,10 +96,10 @@ const MODULES: [(&str, &str, &[Input]); 2] = [
 ];
 
 /// The source of a module, one of its inputs, and the new value, or `None` to delete the input.
-type Edit<'e> = (&'e str, &'e str, Option<&'e str>);
+pub(super) type Edit<'e> = (&'e str, &'e str, Option<&'e str>);
 
 /// Returns an edit, and the one without which the module's validation would refuse it.
-fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
+pub(super) fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
     let (source, ..) = edit;
     let dependent = match edit {
         (_, "workers", None) => ("hosts", Some("data.host.fake")),
@@ -113,7 +113,7 @@ fn with_dependent(edit: Edit<'_>) -> Vec<Edit<'_>> {
 }
 
 /// Returns the README's example with a worker, and with a value for every input.
-fn hcl(edits: &[Edit<'_>]) -> String {
+pub(super) fn hcl(edits: &[Edit<'_>]) -> String {
     let example = shared::config(&["cp0", "cp1", "cp2"]);
     let (of_etcd, rest) = example.split_once("module \"preparation\"").unwrap();
     let (_, hardening_and_hosts) = rest.split_once("# Pod Security").unwrap();
@@ -139,11 +139,29 @@ fn hcl(edits: &[Edit<'_>]) -> String {
     hcl
 }
 
-async fn try_edit(edit: Edit<'_>, trace: Trace) -> Result<(), String> {
+/// Returns the deletion and the change of each input of a module.
+pub(super) fn edits_of(module: &str) -> Vec<Edit<'static>> {
+    let mut edits = Vec::new();
+    for (_, source, inputs) in MODULES.into_iter().filter(|(_, source, _)| *source == module) {
+        for &[name, _, changed] in inputs {
+            edits.extend([(source, name, None), (source, name, Some(changed))]);
+        }
+    }
+    // The nodes would then be real hosts, which no test here may contact.
+    edits.retain(|edit| *edit != ("control-plane", "hosts", None));
+    edits
+}
+
+/// Returns the cluster that has the first value of every input.
+pub(super) async fn unedited(trace: Trace) -> Run {
     static FIXTURE: OnceCell<Fixture> = OnceCell::const_new();
     let desired = Desired { workers: vec!["worker0"], ..Desired::new(false) };
     let fixture = FIXTURE.get_or_init(async || Run::bootstrap(&desired, &hcl(&[])).await).await;
-    let run = Run::of(fixture, desired, trace);
+    Run::of(fixture, desired, trace)
+}
+
+async fn try_edit(edit: Edit<'_>, trace: Trace) -> Result<(), String> {
+    let run = unedited(trace).await;
     let mut nodes = run.desired.nodes();
     let hcl = hcl(&with_dependent(edit));
     // The loader refuses a module without a required input.
@@ -175,19 +193,11 @@ fn table_has_every_input() {
 #[tokio::test(start_paused = true)]
 async fn each_deleted_or_changed_input_is_refused_or_applied_safely() {
     let mut failures = Vec::new();
-    for (_, source, inputs) in MODULES {
-        for &[name, _, changed] in inputs {
-            for value in [None, Some(changed)] {
-                // The nodes would then be real hosts, which this test must not contact.
-                if (source, name, value) == ("control-plane", "hosts", None) {
-                    continue;
-                }
-                let trace = Trace::default();
-                let result = try_edit((source, name, value), trace.clone()).await;
-                println!("{source}: {name} = {value:?}\n{}", trace.lock().unwrap());
-                failures.extend(result.err().map(|why| format!("{name} = {value:?}: {why}")));
-            }
-        }
+    for edit in MODULES.into_iter().flat_map(|(_, source, _)| edits_of(source)) {
+        let trace = Trace::default();
+        let result = try_edit(edit, trace.clone()).await;
+        println!("{edit:?}\n{}", trace.lock().unwrap());
+        failures.extend(result.err().map(|why| format!("{edit:?}: {why}")));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }

@@ -11,6 +11,7 @@ mod events;
 mod inputs;
 mod invariants;
 mod lies;
+mod pairs;
 mod run;
 mod secret_files;
 

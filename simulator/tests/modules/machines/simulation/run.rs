@@ -10,6 +10,7 @@ use quorate_engine::scope::PlanOptions;
 
 use super::desired::{Desired, MACHINES, WORKERS};
 use super::invariants::{check_failure, check_refusal};
+use crate::commands::PendingPlan;
 use crate::fixture::Fixture;
 use crate::machines::kills::Kill;
 use crate::machines::{Cluster, reboot};
@@ -100,11 +101,19 @@ impl Run {
         options: &PlanOptions,
         kill: Option<Kill>,
     ) -> Result<Ending, String> {
+        match Box::pin(self.cluster.bench.make_plan(hcl, options)).await {
+            Ok(pending) => self.apply_plan(pending, kill).await,
+            Err(errors) => self.refused(&errors),
+        }
+    }
+
+    /// Applies a plan, and checks the invariants.
+    pub async fn apply_plan(
+        &self,
+        pending: PendingPlan,
+        kill: Option<Kill>,
+    ) -> Result<Ending, String> {
         let bench = &self.cluster.bench;
-        let pending = match Box::pin(bench.make_plan(hcl, options)).await {
-            Ok(pending) => pending,
-            Err(errors) => return self.refused(&errors),
-        };
         if pending.planned.changes.is_empty() {
             return Ok(Ending::Unchanged);
         }
@@ -131,7 +140,8 @@ impl Run {
         Ok(ending)
     }
 
-    fn refused(&self, errors: &Diagnostics) -> Result<Ending, String> {
+    /// Checks that a refusal has a next step.
+    pub fn refused(&self, errors: &Diagnostics) -> Result<Ending, String> {
         self.log(format!("  refused: {}", text(errors)));
         check_refusal(errors)?;
         Ok(Ending::Refused(text(errors)))
