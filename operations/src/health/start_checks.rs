@@ -130,7 +130,8 @@ async fn ask_gate(
     let unstartable = kubernetes::UnstartableProgram::of(replies.first()).except_repaired_by(&ops);
     let mut found = unstartable.describe(&gate.host)?;
     // Kubernetes never blocks a repair or a renewal of etcd. The step still protects the component.
-    if objects.iter().any(may_repair_etcd) {
+    // A bad edit can be taken out of that plan, and would otherwise fail it halfway.
+    if !unstartable.is_caused_by_edit && objects.iter().any(may_repair_etcd) {
         found.detail.push_str("\nThe apply changes etcd, and fails before it would stop that.");
         return Some(found.as_warning());
     }

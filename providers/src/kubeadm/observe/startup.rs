@@ -68,6 +68,9 @@ pub struct UnstartableProgram {
     obstacles: BTreeMap<String, Vec<Obstacle>>,
     /// What the API server would start with, but must not.
     keys: Option<Hazard>,
+    /// True if the configuration removes a file that a program needs. Unlike a fault of the host,
+    /// that is undone by reverting the edit.
+    pub is_caused_by_edit: bool,
 }
 
 impl NodeStop {
@@ -250,6 +253,7 @@ impl UnstartableProgram {
             {
                 let reason = format!("{path} is still in use, but no longer in `files`");
                 let obstacle = Obstacle { need: need.clone(), reason };
+                self.is_caused_by_edit = true;
                 self.obstacles.entry(program.clone()).or_default().push(obstacle);
             }
         }

@@ -9,6 +9,7 @@ use quorate_engine::scope::PlanOptions;
 use super::desired::{Desired, NEXT_MINOR};
 use super::inputs;
 use super::run::{Ending, Run, Trace};
+use crate::machines::assert_fails;
 use crate::sweep;
 
 /// What has become of a pair of edits.
@@ -98,6 +99,15 @@ async fn each_pair_of_edited_inputs_converges_is_refused_or_is_held_back() {
         results.add(&format!("{pair:?}"), result, &trace);
     }
     results.assert_passed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn file_in_use_cannot_be_removed_beside_a_change_of_etcd() {
+    let mut edits = inputs::edits_of("control-plane");
+    edits.retain(|edit| matches!(edit, (_, "etcd", Some(_)) | (_, "files", None)));
+    let run = inputs::unedited(Trace::default()).await;
+    let refused = run.cluster.apply(&inputs::hcl(&edits)).await;
+    assert_fails(refused, &["still in use, but no longer in `files`", "Nothing was changed"]);
 }
 
 /// The name of an everyday task, and its edit. Many edits in the table of inputs are refused even
