@@ -10,6 +10,7 @@ use quorate_engine::world::Host;
 use quorate_providers::host::files;
 use quorate_providers::pki;
 
+use super::resource_type::ResourceType;
 use super::schemas::is_member;
 use super::settings::{previous, text};
 
@@ -25,7 +26,8 @@ pub enum Switch {
 /// Returns the modules in which a plan changes `revoke_on_removal`.
 pub fn revocation_switches(plan: &Plan) -> BTreeMap<&ModuleInstance, Switch> {
     let mut switches = BTreeMap::new();
-    let lists = plan.objects.iter().filter(|object| &*object.addr.block.kind == "pki_crl");
+    let lists =
+        plan.objects.iter().filter(|object| ResourceType::of(&object.addr) == ResourceType::PkiCrl);
     for (module, lists) in super::grouped(lists.map(|list| (&list.addr.module, list))) {
         let members = plan.objects.iter().filter(|object| object.addr.module == *module);
         let members: Vec<&PlannedObject> = members.filter(|it| is_member(&it.addr)).collect();
@@ -73,7 +75,7 @@ pub fn left_on_disk(plan: &Plan) -> Vec<String> {
             other.host == certificate.host
                 && (is_member(&other.object.addr) || other.is_control_plane_node())
         });
-        if &*certificate.object.addr.block.kind == "pki_certificate"
+        if ResourceType::of(&certificate.object.addr) == ResourceType::PkiCertificate
             && is_on_removed_machine
             && let Some(path) = text(certificate.before, "key_path")
         {
@@ -107,7 +109,8 @@ impl<'p> Leaving<'p> {
             return None;
         }
         // A `removed` block leaves a whole cluster running.
-        let is_process = is_member(&object.addr) || &*object.addr.block.kind == "kubeadm_join";
+        let is_process =
+            is_member(&object.addr) || ResourceType::of(&object.addr) == ResourceType::KubeadmJoin;
         if is_process && object.change.action() == Action::Forget {
             return None;
         }
@@ -120,7 +123,7 @@ impl<'p> Leaving<'p> {
     }
 
     fn is_control_plane_node(&self) -> bool {
-        &*self.object.addr.block.kind == "kubeadm_join"
+        ResourceType::of(&self.object.addr) == ResourceType::KubeadmJoin
             && self.before.attr("control_plane").and_then(Value::as_bool) == Some(true)
             && self.before.attr("wiped").and_then(Value::as_bool) != Some(true)
     }
@@ -129,7 +132,9 @@ impl<'p> Leaving<'p> {
 /// Returns the directory in which the members of a module have kept their snapshots.
 fn snapshot_directory<'p>(plan: &'p Plan, module: &ModuleInstance) -> Option<&'p str> {
     let mut objects = plan.objects.iter().filter(|object| object.addr.module == *module);
-    let cluster = previous(objects.find(|object| &*object.addr.block.kind == "etcd_cluster")?)?;
+    let cluster = previous(
+        objects.find(|object| ResourceType::of(&object.addr) == ResourceType::EtcdCluster)?,
+    )?;
     let scheduled = cluster.attr("snapshots").and_then(|snapshots| text(snapshots, "directory"));
     scheduled.or_else(|| text(cluster, "snapshot_before_changes"))
 }

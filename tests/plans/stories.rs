@@ -397,7 +397,9 @@ async fn stopped_node_is_held_back_in_every_view() {
     let cluster = SimulatedCluster::of_readme(&[]).await;
     cluster.fakes[2].world().files.remove(API_SERVER);
     let unrelated = [("keep = 7", "keep = 9")];
-    assert!(reports(&cluster, &unrelated).await.contains(&"cp2 unknown waiting stopped".to_owned()));
+    assert!(
+        reports(&cluster, &unrelated).await.contains(&"cp2 unknown waiting stopped".to_owned())
+    );
 
     let plan = cluster.planned(&hcl(&unrelated)).await;
     assert!(!plan.is_complete());

@@ -39,7 +39,8 @@ pub const CERTIFICATE_COMMENT: &str =
     "Certificates last ten years, like their CA. Those of a removed machine are revoked.";
 /// With certificates for a year, a cluster would stop a year after its last apply. The longer life
 /// is safe only together with the revocation.
-pub const CERTIFICATE_INPUTS: &str = "certificate_validity_hours = 87600\n  revoke_on_removal = true";
+pub const CERTIFICATE_INPUTS: &str =
+    "certificate_validity_hours = 87600\n  revoke_on_removal = true";
 const IGNORE_FILE: &str = ".gitignore";
 const ENDPOINTS_OUTPUT: &str = r#"# The client URLs of all members, for API servers and other clients.
 output "endpoints" {

@@ -8,11 +8,12 @@ use quorate_providers::kubeadm::spec::pod_network::{Backend, Tunnel};
 use super::Access;
 use super::AccessKind::Firewall;
 use crate::review::creation::creates_kubernetes;
+use crate::review::resource_type::ResourceType;
 use crate::review::settings::{Baseline, Comparison};
 
 /// Describes a change of `vxlan_firewall`, or a manifest that starts to use VXLAN.
 pub fn access(plan: &Plan, comparison: &Comparison<'_>) -> Option<Access> {
-    if comparison.kind() == manifest::KIND {
+    if comparison.resource_type() == ResourceType::KubernetesManifest {
         return of_manifest(plan, comparison);
     }
     let addr = &comparison.object.addr;

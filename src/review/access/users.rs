@@ -2,14 +2,19 @@
 
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_providers::kubeadm::api::bindings::SetBinding;
-use quorate_providers::kubeadm::resource::user::{self, KIND, User};
+use quorate_providers::kubeadm::resource::user::{self, User};
 
 use super::{Access, AccessKind};
 use crate::review::changes::{ChangeKind, Described};
+use crate::review::resource_type::ResourceType;
+
+fn is_user(object: &PlannedObject) -> bool {
+    ResourceType::of(&object.addr) == ResourceType::KubernetesUser
+}
 
 /// Describes the change of a user. Returns `None` for any other object.
 pub fn access(object: &PlannedObject) -> Option<Vec<Access>> {
-    if *object.addr.block.kind != *KIND {
+    if !is_user(object) {
         return None;
     }
     let old = object.change.before().and_then(User::of);
@@ -59,7 +64,7 @@ fn revoked(name: &str) -> Access {
 
 /// Returns the line of the field `Changes` for the users among the `objects` of a cluster.
 pub fn changed_users(objects: &[&PlannedObject]) -> Option<Described> {
-    let mut users = objects.iter().filter(|object| *object.addr.block.kind == *KIND);
+    let mut users = objects.iter().filter(|object| is_user(object));
     // Those of a cluster that is destroyed have no steps, and need no mention.
     if users.all(|user| user.change.steps().is_empty()) {
         return None;
@@ -69,6 +74,6 @@ pub fn changed_users(objects: &[&PlannedObject]) -> Option<Described> {
 
 /// Returns what a restore says about the users in its plan, if there are any.
 pub fn restored_users(plan: &Plan) -> Option<String> {
-    let has_users = plan.objects.iter().any(|object| *object.addr.block.kind == *KIND);
+    let has_users = plan.objects.iter().any(is_user);
     has_users.then(|| "Give the users the access that the state has".to_owned())
 }

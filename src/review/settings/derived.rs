@@ -103,8 +103,8 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         }
         (_, "ca") => comparison.is_generated || !setting.key.is_empty(),
         // `access::revocations` says when the lists begin or cease to gain certificates.
-        ("pki_crl", "revoke_on_removal") => comparison.is_generated,
-        ("pki_crl", "path") if comparison.is_new() => comparison.is_generated,
+        (PkiCrl, "revoke_on_removal") => comparison.is_generated,
+        (PkiCrl, "path") if comparison.is_new() => comparison.is_generated,
         (_, "extra_args")
             if setting.key.ends_with("-crl-file")
                 && members.switching.contains(&&comparison.object.addr.module) =>

@@ -14,7 +14,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Registry,
-    Resource, Seen, WaitStatus,
+    Resource, Seen,
 };
 use quorate_engine::state::{State, Status};
 use quorate_engine::value::Value;
@@ -191,10 +191,6 @@ impl Resource for KubernetesUser {
             }
         }
         Ok(Realized { after: attrs::with(&after, [UserAttrs::username(username)]), steps })
-    }
-
-    fn wait_status(&self, _after: &Value, step: &Step, replies: &[Reply]) -> WaitStatus {
-        restart::awaited(step, replies)
     }
 }
 
