@@ -27,7 +27,7 @@ pub fn access(plan: &Plan, comparison: &Comparison<'_>) -> Option<Access> {
     // A further node gets what the others have, and a new cluster has the line of its manifest.
     let Baseline::Defaults = comparison.baseline else { return None };
     let mut own = plan.objects.iter().filter(|object| object.addr.module == addr.module);
-    if own.any(creates_kubernetes) {
+    if own.any(|object| creates_kubernetes(&plan.nodes, object)) {
         return None;
     }
     let description = "A new firewall accepts VXLAN only from the nodes' private network";

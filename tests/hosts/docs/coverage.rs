@@ -82,7 +82,6 @@ fn a_procedure_follows_every_section_with_code() {
 #[test]
 fn hcl_that_no_procedure_applies_is_valid() {
     let guides = files_in("docs").into_iter().filter(|name| name.ends_with(".md"));
-    // A test of `init` validates the example in the main README, with its second file.
     let readmes = ["modules/etcd-systemd/", "modules/etcd-static-pod/"];
     let mut errors = String::new();
     for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {

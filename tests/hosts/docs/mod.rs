@@ -32,6 +32,7 @@ mod reader;
 mod readme_kubernetes;
 mod reconfigured_kubernetes;
 mod recovery;
+mod released_kubernetes;
 mod running_apply;
 mod screens;
 mod shared_cluster;

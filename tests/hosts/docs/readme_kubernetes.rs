@@ -9,7 +9,9 @@ use regex::Regex;
 
 use super::reader::assert_contains;
 use super::shared_cluster::{Layout, SharedCluster};
-use super::{closed_network_kubernetes, encrypted_kubernetes, layout_kubernetes};
+use super::{
+    closed_network_kubernetes, encrypted_kubernetes, layout_kubernetes, released_kubernetes,
+};
 use crate::cluster::service_starts;
 use crate::kubernetes::{until, wait_for_api_server};
 use crate::revocation::KeptCertificate;
@@ -28,6 +30,9 @@ fn is_created(cluster: &mut SharedCluster) {
     cluster.reader.run("quorate status -detailed-exitcode");
     judge::kubectl(&format!("create secret generic canary --from-literal=password={PASSWORD}"));
     judge::assert_tenant_cannot_become_root();
+    for host in ["h1", "h2", "h3"] {
+        released_kubernetes::assert_certificates_last_nine_years(host);
+    }
 }
 
 /// First tries a containerd that prints its version, but does not start.

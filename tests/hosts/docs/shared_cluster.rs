@@ -46,6 +46,11 @@ pub struct SharedCluster {
 impl SharedCluster {
     /// Creates the cluster, resumes its creation, or attaches to the one that the lab already has.
     pub fn start(layout: &Layout) -> SharedCluster {
+        SharedCluster::start_edited(layout, |_| ())
+    }
+
+    /// Like [`SharedCluster::start`], with an `edit` of the files that `init` has written.
+    pub fn start_edited(layout: &Layout, edit: fn(&Reader)) -> SharedCluster {
         let count = if layout.has_worker { "4" } else { "3" };
         let existing = fs::read_to_string(directory().join("layout")).unwrap_or_default();
         if existing.trim() != format!("{count} {}", layout.version) {
@@ -53,6 +58,7 @@ impl SharedCluster {
         }
         let cluster = SharedCluster::attach();
         once("initialized", || cluster.init(layout));
+        once("edited", || edit(&cluster.reader));
         once("applied", || cluster.first_apply());
         once("deployed", || cluster.deploy());
         cluster
