@@ -100,7 +100,13 @@ fn print_candidates(candidates: &[String]) -> ExitCode {
 
 /// Prints clap's output: the help, the version or a usage error.
 fn print_clap_output(error: &clap::Error) -> ExitCode {
+    let text = error.to_string();
+    let redacted = quorate_engine::redact::misplaced_secrets(&text);
     // A write error means that the reader is gone.
-    let _ = error.print();
+    let _ = if redacted == text {
+        error.print()
+    } else {
+        std::io::Write::write_all(&mut std::io::stderr(), redacted.as_bytes())
+    };
     ExitCode::from(if error.use_stderr() { Exit::User.code() } else { Exit::Success.code() })
 }

@@ -149,3 +149,32 @@ fn identity_that_age_has_encrypted_is_named_as_the_cause() {
     let printed = refused(&workspace, line, 1);
     assert!(printed.contains("age has encrypted the file"), "{printed}");
 }
+
+#[test]
+fn error_quotes_no_secret_from_a_variables_file_a_url_or_an_argument() {
+    const KEY: &str = "AGE-SECRET-KEY-1HUNTER2HUNTER2HUNTER2";
+    let sensitive = "variable \"s3\" {\n  sensitive = true\n}\n".to_owned();
+    let mirror = r#"module "etcd" {
+      source = "builtin:etcd-systemd"
+      members = { a = "10.0.0.6" }
+      etcd_mirror = "https://ada:HUNTER2@mirror.invalid" x
+    }"#;
+    let recipients = format!("quorate {{\n  seal {{\n    recipients = [{KEY:?}]\n  }}\n}}\n");
+    for (main, name, content, line) in [
+        (&*sensitive, "a.auto.vars.hcl", "\ns3 = { secret_key = \"HUNTER2 }\n", 2),
+        (&sensitive, "a.auto.vars.hcl", "s3 = 1\nS3 = \"HUNTER2\"\n", 2),
+        (&sensitive, "a.auto.vars.hcl.json", "{\n\n  \"s3\": \"HUNTER2\" x\n}\n", 3),
+        (mirror, "a.auto.vars.hcl", "", 4),
+        (&recipients, "a.auto.vars.hcl", "", 3),
+    ] {
+        let workspace = Workspace::new();
+        fs::write(path(&workspace, "main.hcl"), main).unwrap();
+        fs::write(path(&workspace, name), content).unwrap();
+        let printed = text(&workspace.run("quorate plan -offline"));
+        assert!(printed.contains(&format!("line {line}")), "{printed}");
+        let json = text(&workspace.run("quorate validate -json"));
+        assert!(!printed.contains("HUNTER2") && !json.contains("HUNTER2"), "{printed}{json}");
+    }
+    let printed = refused(&Workspace::new(), &format!("quorate state recover {KEY}"), 1);
+    assert!(printed.contains("AGE-SECRET-KEY-1***") && !printed.contains("HUNTER2"), "{printed}");
+}

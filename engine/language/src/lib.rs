@@ -26,6 +26,7 @@ pub mod graph;
 mod json;
 pub mod payload;
 pub mod readable;
+pub mod redact;
 pub mod source;
 pub mod suggest;
 pub mod syntax;

@@ -2,10 +2,11 @@
 
 use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Severity};
+use quorate_engine::redact::misplaced_secrets;
 use quorate_engine::source::{Position, SourceText, Sources, Span};
 use serde_json::{Value as Json, json};
 
-use super::{ordered, without_codes};
+use super::{ordered, printable};
 
 /// Builds the output of `validate -json`.
 pub fn validation_json(diagnostics: &Diagnostics, sources: &Sources) -> Json {
@@ -51,7 +52,7 @@ fn detail(diagnostic: &Diagnostic) -> String {
     let help = diagnostic.help.as_ref().map(Help::plain);
     let parts = [Some(diagnostic.detail.as_str()), help.as_deref()];
     let parts: Vec<&str> = parts.into_iter().flatten().filter(|part| !part.is_empty()).collect();
-    without_codes(&parts.join("\n\n"))
+    printable(&parts.join("\n\n"))
 }
 
 /// Returns the span to highlight. An empty span is widened to one byte.
@@ -87,10 +88,10 @@ fn snippet(diagnostic: &Diagnostic, source: &SourceText, marked: Span) -> Json {
     let values = diagnostic
         .values
         .iter()
-        .map(|(name, shown)| json!({ "traversal": name, "statement": format!("is {shown}") }));
+        .map(|(name, shown)| json!({ "traversal": name, "statement": format!("is {}", misplaced_secrets(shown)) }));
     json!({
         "context": source.header(source.position(marked.start).line),
-        "code": code,
+        "code": misplaced_secrets(code),
         "start_line": first.line,
         "highlight_start_offset": offset(marked.start),
         "highlight_end_offset": offset(marked.end),

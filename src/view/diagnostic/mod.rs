@@ -12,6 +12,7 @@ use std::io::{self, Write};
 use anstyle::Style;
 use quorate_engine::advice::Help;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
+use quorate_engine::redact;
 use quorate_engine::source::Sources;
 use unicode_width::UnicodeWidthStr as _;
 
@@ -93,8 +94,9 @@ fn is_repeat(first: &Diagnostic, other: &Diagnostic) -> bool {
     }
 }
 
-/// Strips the redundant `(os error N)` suffixes from a message.
-fn without_codes(text: &str) -> String {
+/// Hides any secret that a message quotes, and strips its redundant `(os error N)` suffixes.
+fn printable(text: &str) -> String {
+    let text = redact::misplaced_secrets(text);
     let mut parts = text.split(" (os error ");
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, part| text + part.split_once(')').map_or(part, |(_, rest)| rest))
@@ -155,7 +157,7 @@ impl MessageFrame<'_> {
         let help = help.as_ref().map(Help::plain).unwrap_or_default();
         let text = format!("Warning: {summary}{place}. {details}{gap}{help}");
         let width = self.page.options.width.saturating_sub(EDGE);
-        wrap(without_codes(&text).trim_end(), width).iter().try_for_each(|line| self.line(line))
+        wrap(printable(&text).trim_end(), width).iter().try_for_each(|line| self.line(line))
     }
 
     fn corner(&mut self, corner: &str) -> io::Result<()> {
@@ -182,7 +184,7 @@ impl MessageFrame<'_> {
         }
         self.line("")?;
         let width = self.page.options.width.saturating_sub(EDGE);
-        wrap(&without_codes(text), width).iter().try_for_each(|line| self.line(line))
+        wrap(&printable(text), width).iter().try_for_each(|line| self.line(line))
     }
 
     /// Writes the affected objects, the source snippet and the relevant values.
@@ -236,7 +238,7 @@ impl MessageFrame<'_> {
         self.line("    ├────────────────")?;
         values.iter().try_for_each(|(name, shown)| {
             let name = self.page.paint(Tone::Bold, clean(name));
-            self.line(&format!("    │ {name} is {}", clean(shown)))
+            self.line(&format!("    │ {name} is {}", clean(&redact::misplaced_secrets(shown))))
         })
     }
 }

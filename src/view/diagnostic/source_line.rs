@@ -1,6 +1,7 @@
 //! The source line of a diagnostic, truncated around the highlighted span to fit the width.
 
 use quorate_engine::diag::Diagnostic;
+use quorate_engine::redact;
 use quorate_engine::source::{SourceText, Sources, Span};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
@@ -30,6 +31,7 @@ impl<'s> Snippet<'s> {
         let line = source.position(span.start).line;
         let text = source.line(line);
         let (start, end) = within_line(source, text, span)?;
+        let text = redact::misplaced_secrets(text);
         let mut column = 0;
         let mut part = |text: &str| expand(text, &mut column);
         Some(Snippet {

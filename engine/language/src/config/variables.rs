@@ -10,9 +10,9 @@ use super::{Config, Module, Source, Variable, constant, files};
 use crate::addr::ModulePath;
 use crate::diag::{Diagnostic, Diagnostics, Reported};
 use crate::source::{SourceId, Sources, Span};
-use crate::suggest;
 use crate::syntax::{self, Expr};
 use crate::value::{Text, Value, normalized};
+use crate::{redact, suggest};
 
 /// The variables file that is loaded automatically.
 const DEFAULT_VAR_FILE: &str = "quorate.vars.hcl";
@@ -170,7 +170,9 @@ impl Gather<'_> {
 
     fn file(&mut self, path: &str) {
         let before = self.diags.len();
-        let found = arguments(path, self.source, self.sources, self.diags);
+        let has_secrets = self.root.variables.values().any(|variable| variable.sensitive);
+        let excerpts = if has_secrets { Excerpts::NamesOnly } else { Excerpts::Whole };
+        let found = arguments(path, excerpts, self.source, self.sources, self.diags);
         self.input_failed |= self.diags.len() > before;
         found.into_iter().flatten().for_each(|argument| self.entry(argument));
     }
@@ -308,20 +310,32 @@ pub fn values_of(
     sources: &mut Sources,
     diags: &mut Diagnostics,
 ) -> Result<BTreeMap<Text, (Value, Span)>, Reported> {
-    let assignments = arguments(path, source, sources, diags)?;
+    let assignments = arguments(path, Excerpts::NamesOnly, source, sources, diags)?;
     let value = |Argument { name, at, expr }| Ok((name, (constant(&expr, diags)?, at)));
     assignments.into_iter().map(value).collect()
+}
+
+/// What a diagnostic may show of a variables file.
+#[derive(Clone, Copy)]
+enum Excerpts {
+    Whole,
+    /// After a typo, nothing tells which of the values is the secret.
+    NamesOnly,
 }
 
 /// Parses the assignments in a variables file.
 fn arguments(
     path: &str,
+    excerpts: Excerpts,
     source: &dyn Source,
     sources: &mut Sources,
     diags: &mut Diagnostics,
 ) -> Result<Vec<Argument>, Reported> {
     let text = read_source(source, path, diags)?;
-    let id = sources.add(path, text.clone());
+    let id = match excerpts {
+        Excerpts::Whole => sources.add(path, text.clone()),
+        Excerpts::NamesOnly => sources.add(path, redact::assigned_values(&text)),
+    };
     if path.ends_with(".json") {
         return from_json(&text, id).map_err(|diagnostic| diags.error(*diagnostic));
     }
@@ -347,7 +361,9 @@ fn from_json(text: &str, source: SourceId) -> Result<Vec<Argument>, Box<Diagnost
     let at = Span::new(source, 0..0);
     let object: hcl::Map<String, hcl::Value> = crate::json::read(text).map_err(|error| {
         let detail = format!("The file must contain a JSON object of variable values: {error}.");
-        Box::new(Diagnostic::error("Invalid JSON", detail).at(at))
+        let earlier_lines = text.split_inclusive('\n').take(error.line().saturating_sub(1));
+        let start: usize = earlier_lines.map(str::len).sum();
+        Box::new(Diagnostic::error("Invalid JSON", detail).at(Span::new(source, start..start)))
     })?;
     let values = object.into_iter().filter(|(name, _)| name != "//");
     let argument = |(name, value): (String, hcl::Value)| {
