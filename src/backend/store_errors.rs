@@ -113,7 +113,9 @@ fn corrupt_state_help(backup: Option<&Backup>) -> Help {
         ),
         None => {
             help!(
-                "There is no backup. Restore a copy with \"{}\".",
+                "There is no backup beside it. Move the file aside, and run \"{}\", which finds the \
+                 copies on the hosts and on this computer. Or restore a copy of your own with \"{}\".",
+                Quorate::StateRecover,
                 Quorate::StatePush.with_all(["-force", "FILE"])
             )
         }

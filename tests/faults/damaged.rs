@@ -136,10 +136,10 @@ fn corrupt_state_without_backup_suggests_next_steps() {
     let workspace = Workspace::new(&hcl(1));
     fs::write(workspace.state_file(""), "").unwrap();
     let printed = workspace.expect_exit(&["plan"], 3);
-    assert!(
-        printed.contains("There is no backup") && printed.contains("state push -force"),
-        "{printed}"
-    );
+    let words = Vec::from_iter(printed.replace('│', " ").split_whitespace()).join(" ");
+    for part in ["There is no backup", "quorate state recover", "state push -force"] {
+        assert!(words.contains(part), "{printed}");
+    }
 }
 
 #[test]

@@ -42,6 +42,7 @@ fn computer_is_lost(cluster: &mut SharedCluster) {
     let output = cluster.reader.run("quorate init; quorate state recover");
     println!("{output}");
     assert_contains(&output, "comes from cp0, cp1, cp2");
+    assert_contains(&output, "Saved an encrypted backup of etcd on this computer");
     assert_works(cluster);
 }
 

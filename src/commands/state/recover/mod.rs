@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
-use quorate_engine::advice::{Quorate, help};
+use quorate_engine::advice::{Help, Quorate, help};
+use quorate_engine::apply::Outcome;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Env as _;
 use quorate_engine::scope::{Goal, configured_values};
@@ -25,6 +26,8 @@ use crate::commands::snapshot::access_key::access_key;
 use crate::keys::signing::{self, KeyFile, SealedKey};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::process::interrupt::runtime;
+use crate::run::local_backup::LocalBackups;
 use crate::run::session::{Access, Session, with_hosts};
 use crate::ui::Question;
 use crate::{state_copies, trust};
@@ -84,6 +87,9 @@ pub fn run(context: &mut Context, args: &RecoverArgs) -> Result<Exit, Stop> {
             if was_doubtful {
                 state_copies::keep(context, &locked);
             }
+            if let Some(line) = back_up(context, &session, &search, &locked)? {
+                context.ui.last_page().advise(line)?;
+            }
             let advice = help!("To compare it with the hosts, run: {}", Quorate::Plan);
             context.ui.last_page().advise(advice)?;
             Ok(Exit::Success)
@@ -99,6 +105,31 @@ pub fn run(context: &mut Context, args: &RecoverArgs) -> Result<Exit, Stop> {
             import_cluster(context, session, backend, args)
         }
     }
+}
+
+/// Saves a backup if this computer should keep one, and has none from the last day. The backups
+/// may have been lost with the state, which would leave all data on the machines.
+fn back_up(
+    context: &mut Context,
+    session: &Session,
+    search: &Search,
+    locked: &LockedState,
+) -> Result<Option<Help>, Stop> {
+    // A host without a copy is off or was reinstalled. After the loss of all, `restore` is next.
+    let has_copy = |host: &Host| {
+        let mut sources = search.found.iter().flat_map(|found| &found.sources);
+        sources.any(|source| *source == host.to_string())
+    };
+    let configured = configured_values(&session.inputs, &session.config_graph);
+    let hosts = member_hosts(configured, &session.inputs.registry);
+    let hosts: BTreeSet<Host> = hosts.into_iter().filter(has_copy).collect();
+    let (runtime, interrupts) = runtime(None, session.hosts.clone())?;
+    runtime.block_on(async {
+        let backups = LocalBackups::on_hosts(session, &interrupts, &hosts);
+        let line = backups.save_after(context, locked, &Outcome::default(), false).await;
+        session.hosts.close().await;
+        Ok(line)
+    })
 }
 
 /// Recovers the state for `restore`, if there is none.
