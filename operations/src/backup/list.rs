@@ -136,11 +136,16 @@ impl SnapshotLocation {
             (Some(due), Some(last)) => last.modified < due.modified,
             _ => false,
         };
-        let failure = match (timer, service) {
-            (Some(timer), Some(job)) => failure(missed, state(&timer), state(&job)),
+        let finding = match (timer, service) {
+            (Some(timer), Some(job)) => failure(missed, state(&timer), state(&job)).map(|why| {
+                if files.is_empty() && !is_installed(&timer) {
+                    missing_job(host)
+                } else {
+                    failure_finding(host, &self.unit, why)
+                }
+            }),
             _ => None,
         };
-        let finding = failure.map(|why| failure_finding(host, &self.unit, why));
         Ok(HostSnapshots { files, hashes, since, uploaded, finding })
     }
 }
@@ -164,6 +169,10 @@ fn state(reply: &Reply) -> &str {
     if let Reply::Unit(unit) = reply { &unit.active } else { "" }
 }
 
+fn is_installed(reply: &Reply) -> bool {
+    matches!(reply, Reply::Unit(unit) if !unit.files.is_empty() || unit.active == "active")
+}
+
 fn failure(missed: bool, timer: &str, service: &str) -> Option<&'static str> {
     match (timer, service) {
         (_, "activating") => None,
@@ -171,6 +180,17 @@ fn failure(missed: bool, timer: &str, service: &str) -> Option<&'static str> {
         ("active", _) => missed.then_some("the last scheduled snapshot is missing"),
         _ => Some("the timer is not active"),
     }
+}
+
+/// An apply on hosts that were all reinstalled would be the wrong advice.
+fn missing_job(host: &Host) -> Diagnostic {
+    let detail = format!("{host} has no snapshots and no job that saves them, as after a reinstallation.");
+    let help = help!(
+        "`{}` installs the job again. So does `{}`, if the other members still have the data.",
+        Quorate::Restore.with("latest"),
+        Quorate::Apply
+    );
+    Diagnostic::finding("Host has no snapshot job", detail).help(help)
 }
 
 fn failure_finding(host: &Host, unit: &str, why: &str) -> Diagnostic {

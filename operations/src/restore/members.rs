@@ -219,6 +219,11 @@ impl SurveyedMembers {
         self.serving().into_iter().map(|id| record.standing(id)).collect()
     }
 
+    /// Returns true if any reachable member has data.
+    pub fn have_data(&self) -> bool {
+        self.members.iter().any(SurveyedMember::has_recoverable_data)
+    }
+
     /// Returns true if members report different cluster IDs, with or without quorum.
     pub fn is_split(&self) -> bool {
         let ids = self.members.iter().filter_map(|member| Some(&member.header()?.cluster_id));

@@ -261,6 +261,10 @@ fn foreign_data(found: &Survey) -> Vec<String> {
 
 /// Keeps the operator from repeating a restore whose output was lost.
 fn last_restore(found: &Survey) -> Option<String> {
+    // The machines have been lost since, so that restore is no reason to cancel this one.
+    if !found.members.have_data() {
+        return None;
+    }
     let last = found.record.as_ref()?.last_restore()?;
     Some(format!("This cluster was already restored at {}.", last.since))
 }
