@@ -79,6 +79,12 @@ variable "schedule" {
     error_message = "The schedule must be one systemd OnCalendar expression, such as daily or *-*-* 02:00:00."
   }
 
+  # It starts with a number, a wildcard, a weekday or a shorthand (systemd, calendarspec.c).
+  validation {
+    condition     = can(regex("(?i)^ *([0-9*~]|mon|tue|wed|thu|fri|sat|sun|(minute|hour|dai|week|year|quarter|(semi-?|bi-?)?ann?ual)ly)", var.schedule))
+    error_message = "systemd does not know this schedule. Write daily, hourly, weekly or another OnCalendar expression, such as Mon *-*-* 02:00:00."
+  }
+
   # OnCalendar has at most a weekday, a date, a time and a time zone (systemd.time(7)).
   validation {
     condition     = !can(regex("^ *[0-9*][0-9*/,-]*( +[^ ]+){4,} *$", var.schedule))
