@@ -47,6 +47,6 @@ pub mod state;
 pub mod world;
 
 pub use quorate_language::{
-    addr, advice, config, config_graph, context, digest, eval, functions, graph, payload, readable, redact,
-    source, suggest, syntax, text, value, yaml,
+    addr, advice, config, config_graph, context, digest, eval, functions, graph, payload, readable,
+    redact, source, suggest, syntax, text, value, yaml,
 };

@@ -167,7 +167,7 @@ fn error_quotes_no_secret_from_a_variables_file_a_url_or_an_argument() {
         (mirror, "a.auto.vars.hcl", "", 4),
         (&recipients, "a.auto.vars.hcl", "", 3),
     ] {
-        let workspace = Workspace::new();
+        let workspace = Workspace::of("/nonexistent".as_ref());
         fs::write(path(&workspace, "main.hcl"), main).unwrap();
         fs::write(path(&workspace, name), content).unwrap();
         let printed = text(&workspace.run("quorate plan -offline"));
@@ -175,6 +175,10 @@ fn error_quotes_no_secret_from_a_variables_file_a_url_or_an_argument() {
         let json = text(&workspace.run("quorate validate -json"));
         assert!(!printed.contains("HUNTER2") && !json.contains("HUNTER2"), "{printed}{json}");
     }
-    let printed = refused(&Workspace::new(), &format!("quorate state recover {KEY}"), 1);
+    let printed = refused(
+        &Workspace::of("/nonexistent".as_ref()),
+        &format!("quorate state recover {KEY}"),
+        1,
+    );
     assert!(printed.contains("AGE-SECRET-KEY-1***") && !printed.contains("HUNTER2"), "{printed}");
 }

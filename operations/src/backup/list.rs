@@ -184,7 +184,8 @@ fn failure(missed: bool, timer: &str, service: &str) -> Option<&'static str> {
 
 /// An apply on hosts that were all reinstalled would be the wrong advice.
 fn missing_job(host: &Host) -> Diagnostic {
-    let detail = format!("{host} has no snapshots and no job that saves them, as after a reinstallation.");
+    let detail =
+        format!("{host} has no snapshots and no job that saves them, as after a reinstallation.");
     let help = help!(
         "`{}` installs the job again. So does `{}`, if the other members still have the data.",
         Quorate::Restore.with("latest"),
