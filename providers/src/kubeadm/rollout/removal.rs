@@ -439,6 +439,9 @@ impl<'a> RolloutPlanner<'a> {
 }
 
 /// Stops the containers that a drain leaves, such as kube-proxy. They outlive their kubelet.
+///
+/// Flannel's interface outlives them in turn. It would pass anybody's VXLAN on to the pods of the
+/// other nodes, once this machine has lost its firewall rules.
 fn stop_pods(host: &Host) -> Step {
     let words = [include_str!("stop_pods.sh"), "stop-pods"];
     steps::script(host, "stop all containers of Kubernetes", &words, node::LIMIT)

@@ -10,4 +10,4 @@ elif ctr version >/dev/null 2>&1; then
     for _ in $(seq 10); do [ -z "$(tasks)" ] || sleep 1; done;
     tasks | xargs -r -n 1 ctr -n k8s.io tasks delete --force;
     [ -z "$(tasks)" ];
-fi
+fi && { ip link delete flannel.1 2>/dev/null || true; }
