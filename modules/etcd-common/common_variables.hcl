@@ -193,28 +193,6 @@ variable "listen_on_loopback" {
   description = "If true, members also listen for clients on the loopback address."
 }
 
-variable "revoke_on_removal" {
-  type        = bool
-  default     = false
-  nullable    = false
-  description = "If true, removing a member or a control plane node revokes its etcd certificates, without a restart. Changing this input restarts the members one at a time."
-
-  validation {
-    condition     = !var.revoke_on_removal || length(var.keep_existing_config) == 0
-    error_message = "A member in keep_existing_config would still accept revoked certificates. Remove all names from that list."
-  }
-
-  validation {
-    condition     = !var.revoke_on_removal || length(local.stacked_members) == 0
-    error_message = "Stacked members keep kubeadm's settings, and would still accept revoked certificates. Convert them first: remove `stacked`."
-  }
-
-  validation {
-    condition     = !var.revoke_on_removal || !anytrue([for flag in flatten([for flags in concat([var.extra_args], values(var.member_extra_args)) : keys(flags)]) : can(regex("-crl-file$", flag))])
-    error_message = "The members have their own CRL flags. Remove those flags, and add the serial numbers from their files to revoked_serials."
-  }
-}
-
 variable "restrict_peers" {
   type        = bool
   default     = null
@@ -329,6 +307,28 @@ variable "certificate_validity_hours" {
   type        = number
   default     = 8760
   description = "The validity period of a new certificate, in hours."
+}
+
+variable "revoke_on_removal" {
+  type        = bool
+  default     = false
+  nullable    = false
+  description = "If true, removing a member or a control plane node revokes its etcd certificates, without a restart. Changing this input restarts the members one at a time."
+
+  validation {
+    condition     = !var.revoke_on_removal || length(var.keep_existing_config) == 0
+    error_message = "A member in keep_existing_config would still accept revoked certificates. Remove all names from that list."
+  }
+
+  validation {
+    condition     = !var.revoke_on_removal || length(local.stacked_members) == 0
+    error_message = "Stacked members keep kubeadm's settings, and would still accept revoked certificates. Convert them first: remove `stacked`."
+  }
+
+  validation {
+    condition     = !var.revoke_on_removal || !anytrue([for flag in flatten([for flags in concat([var.extra_args], values(var.member_extra_args)) : keys(flags)]) : can(regex("-crl-file$", flag))])
+    error_message = "The members have their own CRL flags. Remove those flags, and add the serial numbers from their files to revoked_serials."
+  }
 }
 
 variable "renew_before_hours" {

@@ -22,14 +22,12 @@ module "etcd" {
   # Discards history after 8 hours. Remove this flag if Kubernetes uses the clusters.
   extra_args = merge({ auto-compaction-retention = "8h" }, var.extra_args)
 
-  # Revokes the certificates of each member that you remove.
-  revoke_on_removal = true
-
   # Daily snapshots on each host. Add `s3` to upload them to a bucket.
   snapshots = { schedule = "daily", keep = 7 }
 
-  # Certificates last ten years, like their CA.
+  # Certificates last ten years, like their CA. Those of a removed machine are revoked.
   certificate_validity_hours = 87600
+  revoke_on_removal          = true
 }
 
 output "endpoints" {

@@ -14,8 +14,9 @@ module "etcd" {
   data_dir      = "/var/lib/quorate-etcd"          # `kubeadm reset` empties /var/lib/etcd
   unit_settings = { CPUWeight = 10000, IOWeight = 10000, OOMScoreAdjust = -999 }
 
-  # Certificates last ten years, like their CA.
+  # Certificates last ten years, like their CA. Those of a removed machine are revoked.
   certificate_validity_hours = 87600
+  revoke_on_removal          = true
 }
 
 module "preparation" {
