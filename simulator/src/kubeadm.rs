@@ -321,6 +321,12 @@ impl Inner {
                 }
             }
             ["certs", "renew", "all"] => {
+                // Without a file, as in an upgrade, kubeadm takes its settings from the cluster.
+                if options.is_empty()
+                    && let Some(uploaded) = &self.config_maps
+                {
+                    config.settings = uploaded.clone();
+                }
                 for path in CLIENT_CERTIFICATES.into_iter().chain([SERVING_CERTIFICATE]) {
                     renew_certificate(world, path, config.validity(now));
                 }

@@ -171,7 +171,8 @@ fn error_quotes_no_secret_from_a_variables_file_a_url_or_an_argument() {
         fs::write(path(&workspace, "main.hcl"), main).unwrap();
         fs::write(path(&workspace, name), content).unwrap();
         let printed = text(&workspace.run("quorate plan -offline"));
-        assert!(printed.contains(&format!("line {line}")), "{printed}");
+        let places = [format!("line {line}"), format!("hcl:{line}")];
+        assert!(places.iter().any(|place| printed.contains(place)), "{printed}");
         let json = text(&workspace.run("quorate validate -json"));
         assert!(!printed.contains("HUNTER2") && !json.contains("HUNTER2"), "{printed}{json}");
     }

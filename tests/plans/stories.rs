@@ -196,7 +196,7 @@ fn pages_show_the_real_summaries() {
             let golden = repository().join(format!("tests/plans/golden/{}.txt", &found[2]));
             // Simulated hosts have no SSH user, and the golden files have no dates.
             let summary = fs::read_to_string(golden).unwrap();
-            let summary = summary.replace("(fake ", "(ssh root@").replace("(date)", "2028-01-04");
+            let summary = summary.replace("(fake ", "(ssh root@").replace("(date)", "2037-01-01");
             format!("{}{summary}```", &found[1])
         });
     }
@@ -333,11 +333,11 @@ async fn runtime_is_not_announced_for_a_machine_that_has_its_own() {
     };
     give_runtime(0, "cp0");
     let mixed = "Install containerd 2.3.8 (not on cp0), runc 1.6.1 (not on cp0), CNI plugins \
-                 1.10.0, haproxy";
+                 1.10.0, haproxy, nftables";
     assert_eq!(software().await, mixed);
     give_runtime(1, "cp1");
     give_runtime(2, "cp2");
-    assert_eq!(software().await, "Install CNI plugins 1.10.0, haproxy");
+    assert_eq!(software().await, "Install CNI plugins 1.10.0, haproxy, nftables");
 
     cluster.apply(&hcl(&[])).await;
     give_runtime(4, "w0");

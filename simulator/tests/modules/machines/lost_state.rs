@@ -187,16 +187,18 @@ async fn harmless_difference_is_left_to_the_next_apply() {
 
 #[tokio::test(start_paused = true)]
 async fn certificates_that_are_due_are_renewed_after_the_import() {
-    let mut cluster = Cluster::shared().await;
+    let yearly = config(&THREE).replace("87600", "8760");
+    let mut cluster = Cluster::empty();
+    cluster.apply(&yearly).await.unwrap();
     cluster.bench.lose_state();
     cluster.bench.advance_clock(350 * 24 * 3600);
     cluster.simulation.set_time(cluster.bench.env.now);
-    let imported = cluster.bench.import(&config(&THREE)).await;
+    let imported = cluster.bench.import(&yearly).await;
     assert!(imported.unwrap_or_else(|errors| panic!("{errors}")).is_renewal_due);
     for cas in ROTATION {
-        cluster.apply(&with_cas(&config(&THREE), cas)).await.unwrap();
+        cluster.apply(&with_cas(&yearly, cas)).await.unwrap();
     }
-    assert_eq!(cluster.bench.plan(&with_cas(&config(&THREE), ROTATION[2])).await.changes, NONE);
+    assert_eq!(cluster.bench.plan(&with_cas(&yearly, ROTATION[2])).await.changes, NONE);
     cluster.assert_kept_serving();
 }
 
