@@ -63,8 +63,8 @@ impl KubeadmFiles {
         EVIDENCE.iter().any(|name| self.has(name))
     }
 
-    /// Returns the paths of the keys besides that of the cluster CA with which a control plane signs
-    /// its clients' credentials.
+    /// Returns the paths of the keys besides that of the cluster CA with which a control plane
+    /// signs its clients' credentials.
     pub fn other_signing_keys(&self) -> Vec<String> {
         let found = ["pki/front-proxy-ca.key", "pki/sa.key"].into_iter();
         found.filter(|name| self.has(name)).map(|name| format!("{DIR}{name}")).collect()

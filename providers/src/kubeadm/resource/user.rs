@@ -334,8 +334,8 @@ impl User {
         Some(User { name: user.name()?, role: user.cluster_role()?, username: user.username()? })
     }
 
-    /// Returns the users that the state has in a module. One whose change is unfinished is left out,
-    /// because that change may be a revocation.
+    /// Returns the users that the state has in a module. One whose change is unfinished is left
+    /// out, because that change may be a revocation.
     pub fn all_in(
         state: &State,
         registry: &Registry,

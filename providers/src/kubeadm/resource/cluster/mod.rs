@@ -78,8 +78,8 @@ attributes! {
         /// The `taints` and `kubelet_flags` for `kubeadm init`, by node name. They must be those of
         /// the node's `kubeadm_join`.
         optional node_registration: Option<BTreeMap<String, Registration>> = None,
-        /// The SHA-256 fingerprints of a CA that you have placed on a node, for `kubeadm init` to use.
-        /// A CA that is neither in the state nor in this list is refused.
+        /// The SHA-256 fingerprints of a CA that you have placed on a node, for `kubeadm init` to
+        /// use. A CA that is neither in the state nor in this list is refused.
         optional existing_ca_fingerprints: Option<Vec<String>> = None,
         /// The host of the node through which other nodes join and leave.
         computed via: Option<ManagedHost> [bookkeeping()],
