@@ -21,7 +21,7 @@ use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
 use crate::kubeadm::turn::restart;
 use crate::kubelet::failure_log;
-use crate::tls::random_hex;
+use crate::tls::{LEAF_LIFETIME, random_hex};
 
 /// The phases that start the control plane.
 const LOCAL_PHASES: [&str; 6] =
@@ -55,6 +55,8 @@ pub(super) struct KubeadmInit<'a> {
     pub options: &'a Options,
     /// The phases that neither part runs.
     pub skipped: &'a [&'a str],
+    /// The lifetime of the certificates that kubeadm issues.
+    pub certificate_lifetime: time::Duration,
     pub is_retry: bool,
 }
 
@@ -67,8 +69,11 @@ impl KubeadmInit<'_> {
             options.kubeadm(host, ["init", INIT_CONFIG], &later, is_retry),
             self.until_api_server_is_ready(),
             self.until_endpoint_answers(),
-            node::command(host, &["kubeadm", "init", &skip_local, "--config", INIT_CONFIG]),
         ];
+        if self.certificate_lifetime > LEAF_LIFETIME {
+            steps.push(self.shorten_kubelet_certificate());
+        }
+        steps.push(node::command(host, &["kubeadm", "init", &skip_local, "--config", INIT_CONFIG]));
         if !self.skipped.contains(&"bootstrap-token") {
             let token = format!("secret/bootstrap-token-{TOKEN_ID}");
             let kubectl = ["kubectl", "--kubeconfig", ADMIN_CONF, "--namespace=kube-system"];
@@ -76,6 +81,17 @@ impl KubeadmInit<'_> {
             steps.push(node::command(host, &[&kubectl[..], &delete].concat()));
         }
         steps
+    }
+
+    /// kubeadm issues the first kubelet's certificate like those of the components. Nothing can
+    /// revoke it, and the kubelet renews it, so it should last no longer than on any other node.
+    /// The phase `kubelet-finalize` then drops the long one from `kubelet.conf`, and restarts the
+    /// kubelet.
+    fn shorten_kubelet_certificate(&self) -> Step {
+        let script = include_str!("kubelet_certificate.sh");
+        let lifetime = format!("{}h", LEAF_LIFETIME.whole_hours());
+        let words = [script, "kubelet-certificate", INIT_CONFIG, self.node_name, &lifetime];
+        steps::script(self.host, "give the kubelet a certificate for a year", &words, node::LIMIT)
     }
 
     fn skipping(&self, phases: &[&'static str]) -> Vec<&str> {

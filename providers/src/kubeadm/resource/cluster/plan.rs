@@ -351,6 +351,7 @@ impl ClusterCase<'_> {
             endpoint,
             options: &options,
             skipped: &skipped,
+            certificate_lifetime: declared.certificate_lifetime(),
             is_retry,
         };
         planned.steps.extend(init.steps());
