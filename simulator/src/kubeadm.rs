@@ -274,8 +274,7 @@ impl Inner {
                 assert_may_join(world, &config, name);
             }
             // A kubelet gives its taints only to a Node object that it creates.
-            let keeps_object =
-                self.workload.has_updated_node(name) && config.node.get("controlPlane").is_none();
+            let keeps_object = self.workload.has_updated_node(name);
             self.kubernetes.forget(host);
             kubernetes::register(world, name);
             write(world, "/var/lib/kubelet/kubeadm-flags.env", config.kubelet_flags());

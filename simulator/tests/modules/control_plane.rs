@@ -130,7 +130,9 @@ async fn first_node_is_replaced_with_the_current_keys() {
         reinstall(&hosts[1]);
         hosts[1].world().fault = (host != 1).then_some((0, HostFault::Unreachable));
         let steps = converge(&bench, &[(name, host), TWO[1]]).await;
-        assert!(steps.contains("delete node/cp0") && !steps.contains("init --config"), "{steps}");
+        // On its own machine, a node keeps its Node object, and so its labels and taints.
+        assert_eq!(steps.contains("delete node/cp0"), host != 1, "{steps}");
+        assert!(!steps.contains("init --config"), "{steps}");
         assert_eq!(read(&hosts[host], CA_KEY), read(&hosts[2], CA_KEY));
         assert!(read(&hosts[host], ENCRYPTION).contains("new"));
     }

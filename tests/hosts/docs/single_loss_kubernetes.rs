@@ -47,9 +47,11 @@ fn computer_is_lost(cluster: &mut SharedCluster) {
 }
 
 fn machines_are_lost(cluster: &mut SharedCluster) {
+    judge::kubectl("label nodes --all --overwrite disk=ssd");
     keep_snapshots(cluster, 9);
     cluster.reinstall(&HOSTS);
     println!("{}", cluster.reader.run("quorate restore latest"));
+    assert_eq!(judge::kubectl("get nodes -l disk=ssd -o name").lines().count(), 3);
     assert_works(cluster);
 }
 

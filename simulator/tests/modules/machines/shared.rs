@@ -250,9 +250,12 @@ async fn broken_api_server_is_repaired_before_a_lost_machine_is_replaced() {
 #[tokio::test(start_paused = true)]
 async fn reinstalled_machine_joins_again() {
     let cluster = Cluster::shared().await;
+    cluster.simulation.workload(|workload| workload.cordon("cp0"));
     cluster.reinstall("cp0");
     cluster.converge(&THREE).await;
     cluster.assert_kept_serving();
+    // Its Node object has stayed, with what the user has set there.
+    assert_eq!(cluster.simulation.workload(|workload| workload.cordoned()), ["cp0"]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -451,7 +451,7 @@ impl JoinAttrs {
         let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
         steps.push(self.until_ready_for_kubeadm(request)?);
 
-        let rejoin = if was_node && !is_control_plane { self.rejoin(request, via) } else { None };
+        let rejoin = if was_node { self.rejoin(request, via, is_control_plane) } else { None };
         match &rejoin {
             Some(rejoin) => steps.extend(rejoin.before()),
             // kubeadm rejects the name of a Node that still counts as ready.
@@ -497,10 +497,17 @@ impl JoinAttrs {
         Ok(())
     }
 
-    /// Returns `None` if a worker takes over the name of another machine or of another role.
-    fn rejoin<'a>(&'a self, request: &PlanRequest<'_>, via: &'a Host) -> Option<Rejoin<'a>> {
+    /// Returns `None` if the node takes over the name of another machine or of another role.
+    fn rejoin<'a>(
+        &'a self,
+        request: &PlanRequest<'_>,
+        via: &'a Host,
+        is_control_plane: bool,
+    ) -> Option<Rejoin<'a>> {
         let previous = request.replaced.or(request.lost).unwrap_or(request.proposed);
-        if JoinAttrs::read(previous).is_ok_and(|previous| self.differs_from(&previous, false)) {
+        if JoinAttrs::read(previous)
+            .is_ok_and(|previous| self.differs_from(&previous, is_control_plane))
+        {
             return None;
         }
         Some(Rejoin {

@@ -1,8 +1,9 @@
-//! Joins a worker again on its own machine: after a reinstallation, or an interrupted join.
+//! Joins a node again on its own machine: after a reinstallation, or an interrupted join.
 //!
-//! A compromised worker can ask for this at any time, by deleting its kubeconfig. So its Node
-//! object stays. A kubelet that creates the object chooses its own taints, and would shed a
-//! quarantine. (kubernetes.io: "Admission Control in Kubernetes", "NodeRestriction")
+//! Its Node object stays, with the labels and taints that decide which pods it runs. A compromised
+//! worker can also ask for this at any time, by deleting its kubeconfig. A kubelet that creates the
+//! object chooses its own taints, and would shed a quarantine. (kubernetes.io: "Admission Control
+//! in Kubernetes", "NodeRestriction")
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ use crate::kubeadm::spec::registration::Registration;
 /// The controller manager marks a silent node after 50 seconds, and later if it has just restarted.
 const LIMIT: Duration = Duration::from_secs(300);
 
-/// A worker that may have a Node object, and that has no kubeconfig.
+/// A node that may have a Node object, and that has no kubeconfig.
 pub(super) struct Rejoin<'a> {
     pub name: &'a str,
     pub host: &'a Host,
