@@ -9,9 +9,11 @@ mod args;
 mod backend;
 mod commands;
 mod files;
+mod hosts;
 mod keys;
 mod process;
 mod reference;
+mod registry;
 pub mod review;
 mod run;
 mod state_copies;
@@ -37,7 +39,6 @@ use process::environment::Environment;
 use process::exit::Exit;
 use process::log;
 use ui::Ui;
-use wording::invocation::Invocation;
 
 /// Runs the CLI with the arguments and environment of this process.
 pub fn run() -> ExitCode {
@@ -54,7 +55,7 @@ pub fn run() -> ExitCode {
     };
     let mut context = Context {
         environment,
-        ui: Ui::of_process(args.no_color, Invocation::of(&args, &matches)),
+        ui: Ui::of_process(args.no_color, args.invocation(&matches)),
         sources: Sources::default(),
         diagnostics: Diagnostics::default(),
         locks: Arc::default(),

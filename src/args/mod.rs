@@ -4,7 +4,6 @@ pub mod completion;
 mod from_environment;
 mod mistyped;
 mod normalize;
-pub mod terraform_names;
 mod variables;
 
 use std::ffi::OsString;

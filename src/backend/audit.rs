@@ -9,13 +9,13 @@ use quorate_engine::state::{Holder, LockedState, Overwrite, RunRecord, State, pe
 use quorate_engine::world::Host;
 use quorate_transport::Hosts;
 
-use super::store_errors::state_failed;
+use super::lock_state;
 use crate::backend;
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{lock_state, registry};
-use crate::state_copies;
+use crate::registry::registry;
+use crate::wording::store_errors::state_failed;
 use crate::wording::text::shell_word;
 
 /// How long a read waits for the lock, which another read holds only for a single write.
@@ -45,19 +45,6 @@ pub fn push(locked: &mut LockedState, next: State, overwrite: Overwrite) -> Resu
         run.exit_status = Some(0);
     }
     Ok(locked.push(next, overwrite)?)
-}
-
-/// Records how a command ends, copies the state if it has changed, and passes the outcome on.
-pub fn finish(
-    context: &mut Context,
-    locked: &mut LockedState,
-    outcome: Result<Exit, Stop>,
-) -> Result<Exit, Stop> {
-    let exit = record_exit(context, locked, outcome);
-    if exit != Exit::Interrupted {
-        state_copies::keep(context, locked);
-    }
-    Ok(exit)
 }
 
 /// Records how a command ends. This is the last write of the state, and the caller must copy it.

@@ -10,7 +10,7 @@ use quorate_engine::state::{LockedState, render, sealed_attributes};
 
 use crate::files::atomic_file;
 use crate::keys::identity::now;
-use crate::run::session::registry;
+use crate::registry::registry;
 use crate::wording::text::stamp;
 
 /// Saves the state under a dated name if it has keys, and returns that name.

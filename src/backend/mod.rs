@@ -7,18 +7,17 @@ pub mod audit;
 pub mod last_state;
 pub mod missing_state;
 pub mod proof;
-pub mod store_errors;
 pub mod versions;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, help};
-use quorate_engine::config::{self, SettingsBlock, settings_of};
+use quorate_engine::config::SettingsBlock;
 use quorate_engine::diag::{Diagnostic, Diagnostics, Reported};
 use quorate_engine::provider::Env as _;
 use quorate_engine::state::{
@@ -29,16 +28,27 @@ use quorate_engine::value::Value;
 use quorate_providers::backend::{AwsEnvironment, Kind, SettingError, Settings, open};
 use serde_json::{Value as Json, json};
 
-use crate::args::terraform_names;
 use crate::files::atomic_file;
+use crate::files::names::backend_file;
 use crate::keys::identity::{LocalIdentity, now};
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
-use crate::run::session::Access;
+use crate::process::terraform_names;
 use crate::trust;
 use crate::view::stderr;
 use crate::wording::text::{clean, rfc3339};
+
+/// What a run does with the state.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Never signs a remote state.
+    Read,
+    /// Changes the state, which needs the private signing key.
+    Write,
+    /// Changes the state, but signs it with a new key.
+    Rekey,
+}
 
 /// The backend settings saved by `init`.
 #[derive(Debug)]
@@ -55,24 +65,16 @@ impl Default for SavedBackend {
     }
 }
 
-/// The directory for files that `init` can recreate.
-pub const WORKING_DIR: &str = ".quorate";
-
 /// The operation of `quorate plan`.
 pub const PLAN: &str = "plan";
 
 /// The journal of a remote state. It exists only while a run has unsaved changes.
 const JOURNAL: &str = "quorate.journal";
 
-/// Returns the path of the settings that `init` saves.
-pub fn file() -> PathBuf {
-    Path::new(WORKING_DIR).join("backend.json")
-}
-
 impl SavedBackend {
     /// Reads the saved settings. Defaults to the local backend if there are none.
     pub fn read() -> Result<SavedBackend, Diagnostic> {
-        let text = match std::fs::read(file()) {
+        let text = match std::fs::read(backend_file()) {
             Ok(text) => text,
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 return Ok(SavedBackend::default());
@@ -99,10 +101,12 @@ impl SavedBackend {
             "settings": self.settings.plain(),
             "given": self.given,
         });
-        atomic_file::write(&file(), format!("{json:#}\n").as_bytes(), 0o644).map_err(|error| {
-            let detail = format!("Writing {} failed: {error}.", file().display());
-            Diagnostic::external("Cannot save the backend settings", detail)
-        })
+        atomic_file::write(&backend_file(), format!("{json:#}\n").as_bytes(), 0o644).map_err(
+            |error| {
+                let detail = format!("Writing {} failed: {error}.", backend_file().display());
+                Diagnostic::external("Cannot save the backend settings", detail)
+            },
+        )
     }
 
     /// Returns true if `other` refers to the same state.
@@ -112,7 +116,7 @@ impl SavedBackend {
 }
 
 fn unreadable(reason: impl Display) -> Diagnostic {
-    let detail = format!("Reading {} failed: {reason}.", file().display());
+    let detail = format!("Reading {} failed: {reason}.", backend_file().display());
     let help = help!("Run \"{}\" to recreate the file.", Quorate::Init.with("-reconfigure"));
     Diagnostic::external("Cannot read the backend settings", detail).help(help)
 }
@@ -200,7 +204,7 @@ pub fn of_config(
         return Ok(connect(&context.environment, &settings)?);
     }
     let required = |detail: &str| Diagnostic::error("Backend initialization required", detail);
-    let error = if file().exists() {
+    let error = if backend_file().exists() {
         required("The backend configuration has changed since the last \"quorate init\".").help(
             help!(
                 "Run \"{}\" to copy the state to the new backend, or \"{}\" to use the state that \
@@ -226,7 +230,7 @@ pub fn without_init(
     context: &mut Context,
     block: Option<&SettingsBlock>,
 ) -> Result<Arc<dyn Backend>, Stop> {
-    if file().exists() {
+    if backend_file().exists() {
         return of_config(context, block);
     }
     let settings = configured_settings(block, &BTreeMap::new(), &mut context.diagnostics)?;
@@ -235,13 +239,8 @@ pub fn without_init(
 
 /// Opens the backend of the working directory without loading the whole configuration.
 pub fn of_dir(context: &mut Context) -> Result<Arc<dyn Backend>, Stop> {
-    let settings = settings_of_dir(context);
+    let settings = context.settings_of_dir();
     of_config(context, settings.backend.as_ref())
-}
-
-/// Reads the settings of the working directory, ignoring other configuration errors.
-pub fn settings_of_dir(context: &mut Context) -> config::Settings {
-    settings_of(".", &context.environment.files(), &mut context.sources)
 }
 
 /// Returns the lock holder information for this process.
@@ -273,6 +272,18 @@ pub fn lock(
 ) -> Result<LockedState, Stop> {
     let signing = signing::signer(context, &*backend, None)?;
     lock_with(context, backend, signing, operation, Access::Write, timeout, Overwrite::IfNewer)
+}
+
+/// Locks the state of the working directory for a command that needs no configuration.
+pub fn lock_state(
+    context: &mut Context,
+    operation: &str,
+    lock_timeout: Duration,
+) -> Result<LockedState, Stop> {
+    let backend = of_dir(context)?;
+    let mut locked = lock(context, backend, operation, lock_timeout)?;
+    audit::begin(&mut locked, None);
+    Ok(locked)
 }
 
 /// Locks a state, and verifies it with `signing`. With `Overwrite::Forced`, it may be unreadable.

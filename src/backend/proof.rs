@@ -6,8 +6,8 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Backend, Lease as _, StoreError};
 
 use super::holder;
-use super::store_errors::state_failed;
 use crate::process::context::{Context, Stop};
+use crate::wording::store_errors::state_failed;
 
 /// Refuses a remote backend without a lock. Two runs that each keep a quorum could together stop
 /// it.

@@ -4,9 +4,9 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{LockedState, QuorateVersion, State};
 
-use crate::backend::settings_of_dir;
+use super::Access;
 use crate::process::context::{Context, Stop};
-use crate::run::session::{Access, registry};
+use crate::registry::registry;
 
 /// Refuses a command that writes, or warns one that only reads, if this version is ruled out.
 pub fn check(context: &mut Context, locked: &LockedState, access: Access) -> Result<(), Stop> {
@@ -16,14 +16,14 @@ pub fn check(context: &mut Context, locked: &LockedState, access: Access) -> Res
         return Ok(());
     }
     // Commands such as `restart` do not load the configuration, which would report this.
-    settings_of_dir(context).check_required_version()?;
+    context.settings_of_dir().check_required_version()?;
     Ok(locked.check_writable()?)
 }
 
 /// Warns a command that only reads if this version is ruled out. It still runs, because an operator
 /// may need `status` or `snapshot save` during an incident.
 pub fn warn(context: &mut Context, state: &State) {
-    if let Err(error) = settings_of_dir(context).check_required_version() {
+    if let Err(error) = context.settings_of_dir().check_required_version() {
         context.diagnostics.push(error.as_warning());
     }
     let version = &state.written_by;

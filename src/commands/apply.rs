@@ -20,21 +20,20 @@ use quorate_engine::state::{LockedState, Status, Stored};
 use super::state::recover;
 use crate::args::WorkArgs;
 use crate::backend::audit;
-use crate::backend::store_errors::state_failed;
-use crate::files::plan_file;
-use crate::keys::recipients::PendingChange;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::{Interrupts, runtime};
 use crate::process::runtime::Runtime;
 use crate::run::local_backup::LocalBackups;
+use crate::run::recipient_change::PendingChange;
 use crate::run::reporter::Reporter;
 use crate::run::session::{PlanResult, Session};
-use crate::run::{condition, new_keys};
+use crate::run::{condition, new_keys, plan_file};
 use crate::state_copies::reseal::Resealing;
 use crate::state_copies::{self, Copying, skipped_hosts};
 use crate::ui::{APPLY, DESTROY, Question};
 use crate::view::progress::{Command, is_finished, write_next_command};
+use crate::wording::store_errors::state_failed;
 
 /// How many times `-auto-approve` plans again if the cluster changes before the first step.
 ///

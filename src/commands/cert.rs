@@ -18,12 +18,14 @@ use serde_json::json;
 
 use super::state::edit::record;
 use crate::args::{LockArgs, duration};
-use crate::backend::audit;
+use crate::backend::lock_state;
 use crate::files::atomic_file;
-use crate::keys::identity::now;
+use crate::hosts::with_hosts;
+use crate::keys::identity::{LocalIdentity, now};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{lock_state, peek, registry, with_hosts};
+use crate::registry::registry;
+use crate::run::session::{finish_run, peek};
 use crate::trust::signers;
 use crate::view::kubernetes::write_certificates;
 use crate::wording::text::{clean, rfc3339};
@@ -96,7 +98,7 @@ pub fn run(context: &mut Context, command: &CertCommand) -> Result<Exit, Stop> {
         CertCommand::Issue(args) => {
             let mut locked = lock_state(context, "cert issue", args.lock.lock_timeout)?;
             let outcome = hand_out(context, &mut locked, args);
-            audit::finish(context, &mut locked, outcome)
+            finish_run(context, &mut locked, outcome)
         }
         CertCommand::List => list(context),
         CertCommand::Forget(args) => forget(context, args),
@@ -224,7 +226,7 @@ fn hand_out(
     }
     let cluster = find_cluster(state, &registry, args.target.as_slice())?;
     let settings = context.config()?.settings;
-    let identity = context.identity(&settings)?;
+    let identity = LocalIdentity::shared(context, &settings)?;
     let name = match args.no_common_name {
         true => ClientName::Organization(&args.name),
         false => ClientName::CommonName(&args.name),

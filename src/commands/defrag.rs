@@ -12,7 +12,8 @@ use quorate_transport::Hosts;
 
 use super::status::real_member_hosts;
 use crate::args::LockArgs;
-use crate::backend::audit;
+use crate::backend::lock_state;
+use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
@@ -20,7 +21,7 @@ use crate::review::NOTHING_TO_REVERT;
 use crate::review::rollout::health;
 use crate::run::condition::{SECOND_QUERY_AFTER, check_help, health_problem};
 use crate::run::maintenance::{begin, printer};
-use crate::run::session::{lock_state, with_hosts};
+use crate::run::session::finish_run;
 use crate::ui::APPLY;
 use crate::view::status::{condition, write_cluster};
 
@@ -66,7 +67,7 @@ pub fn run(context: &mut Context, args: &DefragArgs) -> Result<Exit, Stop> {
         context.ui.line("")?;
         conclude(context, hosts, &vantages).await
     });
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }
 
 /// Shows the clusters after all steps have succeeded, and fails unless they are healthy.

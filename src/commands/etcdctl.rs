@@ -18,9 +18,11 @@ use zeroize::Zeroizing;
 
 use super::snapshot;
 use crate::backend::audit;
+use crate::hosts::with_hosts;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{peek, registry, with_hosts};
+use crate::registry::registry;
+use crate::run::session::peek;
 
 /// Arguments of `etcdctl`.
 #[derive(Clone, Debug, ClapArgs)]

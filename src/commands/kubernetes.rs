@@ -23,10 +23,12 @@ use super::status::where_the_state_is;
 use crate::args::duration;
 use crate::backend::audit;
 use crate::files::atomic_file;
+use crate::hosts::with_hosts;
 use crate::keys::identity::{LocalIdentity, now};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{peek, registry, with_hosts};
+use crate::registry::registry;
+use crate::run::session::peek;
 
 /// The subcommands of `kubernetes`.
 #[derive(Clone, Debug, Subcommand)]
@@ -220,7 +222,7 @@ fn describe(
 fn export_keys(context: &mut Context, to: &Destination) -> Result<(), Stop> {
     let (_, cluster) = control_plane(&peek(context)?, to.target.as_ref())?;
     let settings = context.config()?.settings;
-    let files = recovery::export(&cluster, &*context.identity(&settings)?)?;
+    let files = recovery::export(&cluster, &*LocalIdentity::shared(context, &settings)?)?;
     // No host takes part, and these keys cannot be revoked, so they never leave unrecorded.
     audit::record_read(context, "kubernetes export-keys")?;
     let files = files.iter().map(|(name, text)| (name.as_str(), text.as_str()));

@@ -32,17 +32,18 @@ mod version;
 use std::io::Write as _;
 use std::path::PathBuf;
 
-use clap::{CommandFactory as _, Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, Parser, Subcommand};
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::Lease as _;
 
 use crate::args::completion::Shell;
 use crate::args::{VariableArgs, WorkArgs};
-use crate::backend::store_errors::state_failed;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::review::Detail;
 use crate::view::progress::Command as Done;
+use crate::wording::invocation::{Invocation, ParsedCommand};
+use crate::wording::store_errors::state_failed;
 
 /// Display order that lists global options after a command's own options.
 const LAST: usize = 900;
@@ -173,6 +174,21 @@ pub enum Command {
     /// Show the Quorate version.
     #[command(after_help = "Example:\n  quorate version -json")]
     Version(version::VersionArgs),
+}
+
+impl Args {
+    /// Returns what advised commands take from the command line that also gave `matches`.
+    pub fn invocation(&self, matches: &ArgMatches) -> Invocation {
+        let parsed = ParsedCommand {
+            definition: Args::command,
+            directory: self.chdir.as_ref().map(|path| path.display().to_string()),
+            host: self.command.host_without_state().map(str::to_owned),
+            variables: self.command.variables().given,
+            plan: self.command.plan_options(),
+            applies_saved_plan: self.command.applies_saved_plan(),
+        };
+        Invocation::of(parsed, matches)
+    }
 }
 
 impl Command {

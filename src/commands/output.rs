@@ -14,7 +14,8 @@ use quorate_engine::value::{Text, Type, Value};
 use serde_json::{Map, Value as Json, json};
 
 use super::state::outputs;
-use crate::backend::{audit, setting_text, settings_of_dir};
+use crate::backend::{audit, setting_text};
+use crate::keys::identity::LocalIdentity;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::session::peek;
@@ -93,8 +94,8 @@ fn decrypted<'s>(
     outputs: impl Iterator<Item = (&'s Text, &'s StoredOutput)> + Clone,
 ) -> Result<BTreeMap<Text, Value>, Stop> {
     let sealed = outputs.clone().any(|(_, output)| output.record.sealed().next().is_some());
-    let settings = if sealed { settings_of_dir(context) } else { Default::default() };
-    let identity = context.identity(&settings)?;
+    let settings = if sealed { context.settings_of_dir() } else { Default::default() };
+    let identity = LocalIdentity::shared(context, &settings)?;
     let open = |text: &str| identity.unseal(text);
     let decrypt = |(name, output): (&Text, &StoredOutput)| {
         let value =

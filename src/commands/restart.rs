@@ -16,17 +16,19 @@ use quorate_providers::etcd::find_cluster;
 use quorate_providers::kubeadm::rollout::turns::blocked_warning;
 
 use crate::args::{LockArgs, duration};
-use crate::backend::audit;
+use crate::backend::lock_state;
+use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::registry::registry;
 use crate::review::{
     Field, KubernetesSummary, NOTHING_TO_REVERT, Timeline, grouped, lost_in_drains, rollout,
     step_line,
 };
 use crate::run::condition::{self, Condition, SECOND_QUERY_AFTER};
 use crate::run::maintenance::{begin, printer};
-use crate::run::session::{lock_state, registry, with_hosts};
+use crate::run::session::finish_run;
 use crate::ui::APPLY;
 use crate::wording::text::{clean, count, some_of};
 
@@ -145,7 +147,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
         condition::write(&mut context.ui.last_page(), &lines)?;
         result.map(|()| if problem.is_none() { Exit::Success } else { Exit::World })
     });
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }
 
 fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Vec<Field> {

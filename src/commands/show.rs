@@ -11,11 +11,12 @@ use quorate_engine::plan::saved::{self, PlanFileError, Viewable};
 use quorate_engine::state::{FileStore, State};
 
 use super::state::{objects, outputs};
-use crate::files::plan_file;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::registry::registry;
 use crate::review::Summary;
-use crate::run::session::{peek, registry};
+use crate::run::plan_file;
+use crate::run::session::peek;
 use crate::view::plan::render;
 use crate::view::state::{write_object, write_outputs};
 use crate::view::summary::write_last_line;

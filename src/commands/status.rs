@@ -19,13 +19,15 @@ use serde_json::{Value as Json, json};
 
 use crate::args::duration;
 use crate::backend;
+use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::registry::registry;
 use crate::review::cluster_name;
 use crate::run::last_backup::LastBackup;
-use crate::run::session::{peek, registry, unfinished_restores, with_hosts};
+use crate::run::session::{peek, unfinished_restores};
 use crate::view::kubernetes as nodes;
 use crate::view::status::{
     conditions, days_left, steps_without_state, write_cluster, write_not_evaluated,
@@ -144,7 +146,7 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
                 json!(backup.and_then(|backup| backup.saved).map(rfc3339));
         }
         if args.host.is_none() {
-            document["directory"] = json!(crate::files::plan_file::directory());
+            document["directory"] = json!(crate::run::plan_file::directory());
         }
         context.ui.line(format_args!("{document:#}"))?;
     } else {

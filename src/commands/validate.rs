@@ -9,9 +9,9 @@ use quorate_engine::evaluation::validate::{unknown_variables, validate};
 
 use crate::args::VariableArgs;
 use crate::backend::configured_settings;
-use crate::files::releases;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::run::releases;
 use crate::run::session::offline_inputs;
 use crate::view::diagnostic::validation_json;
 use crate::view::page::Tone;

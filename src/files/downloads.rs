@@ -8,7 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::OnceLock;
 
-use crate::backend::WORKING_DIR;
+use super::names::WORKING_DIR;
 use crate::wording::text::stamp;
 
 const PREFIX: &str = "download-";

@@ -2,5 +2,4 @@
 
 pub mod atomic_file;
 pub mod downloads;
-pub mod plan_file;
-pub mod releases;
+pub mod names;

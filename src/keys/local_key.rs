@@ -10,7 +10,8 @@ use quorate_engine::provider::Env as _;
 use quorate_engine::state::{Signing, State};
 
 use super::identity::{Keyring, LocalIdentity};
-use super::signing::{FILE, KeyFile, SealedKey};
+use super::signing::{KeyFile, SealedKey};
+use crate::files::names::KEY_FILE;
 use crate::process::context::{Context, Stop};
 
 /// Creates the key unless this directory has one. It takes an identity that is a recipient.
@@ -18,7 +19,7 @@ pub fn create(context: &mut Context, settings: &Settings) -> Result<(), Stop> {
     if KeyFile::read()?.is_some() {
         return Ok(());
     }
-    let identity = context.identity(settings)?;
+    let identity = LocalIdentity::shared(context, settings)?;
     if !identity.is_recipient().unwrap_or(false) {
         return Ok(());
     }
@@ -58,7 +59,7 @@ pub fn signer(context: &mut Context, identity: Option<&LocalIdentity>, state: &S
 }
 
 fn unsigned() -> Diagnostic {
-    let detail = format!("{FILE} is damaged, or was not encrypted for your identity.");
+    let detail = format!("{KEY_FILE} is damaged, or was not encrypted for your identity.");
     let help =
         help!("Restore the file from version control, or delete it and run \"{}\".", Quorate::Init);
     Diagnostic::warning("Copy of the state is not signed", detail).help(help)

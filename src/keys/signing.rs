@@ -25,15 +25,9 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::identity::LocalIdentity;
-use crate::backend;
 use crate::files::atomic_file;
+use crate::files::names::{KEY_FILE, PENDING_KEY_FILE};
 use crate::process::context::{Context, Stop};
-
-/// The name of the key file.
-pub const FILE: &str = "quorate.signing-key";
-
-/// Holds a new key from before the state is signed with it until it is in [`FILE`].
-pub const PENDING: &str = "quorate.signing-key.new";
 
 /// The private half of a key.
 type Seed = Zeroizing<Vec<u8>>;
@@ -112,7 +106,7 @@ impl SealedKey {
         {
             return Ok((signing, seed));
         }
-        let detail = format!("Cannot decrypt {FILE}. {} Nothing was changed.", error.detail);
+        let detail = format!("Cannot decrypt {KEY_FILE}. {} Nothing was changed.", error.detail);
         Err(Diagnostic { detail, ..*error })
     }
 
@@ -151,7 +145,7 @@ impl KeyFile {
 
     /// Reads the file of the working directory, if there is one.
     pub fn read() -> Result<Option<KeyFile>, Diagnostic> {
-        KeyFile::read_from(FILE)
+        KeyFile::read_from(KEY_FILE)
     }
 
     /// Returns the public keys in the file.
@@ -167,7 +161,8 @@ impl KeyFile {
         if let Some(file) = KeyFile::read()? {
             return Ok(file);
         }
-        let detail = format!("The state {place} must be signed, but this directory has no {FILE}.");
+        let detail =
+            format!("The state {place} must be signed, but this directory has no {KEY_FILE}.");
         Err(Diagnostic::error("No signing key", detail).help(help!(
             "For a new state, run \"{}\" without -input=false, and commit the file. Otherwise, get \
              it from version control. If it is lost, sign a copy of the state that you have \
@@ -259,23 +254,24 @@ impl KeyFile {
             return Ok(());
         }
         let detail = format!(
-            "{FILE} was created for other recipients than are configured now. Nothing was changed."
+            "{KEY_FILE} was created for other recipients than are configured now. Nothing was \
+             changed."
         );
-        let help = help!("Delete {FILE}, run \"{}\", and commit the new file.", Quorate::Init);
+        let help = help!("Delete {KEY_FILE}, run \"{}\", and commit the new file.", Quorate::Init);
         Err(Diagnostic::error("New signing key required", detail).help(help))
     }
 
     /// Keeps the key for [`resume`], in case the run is interrupted before [`KeyFile::save`].
     pub fn save_pending(&self) -> Result<(), Diagnostic> {
-        self.write(PENDING)
+        self.write(PENDING_KEY_FILE)
     }
 
     /// Writes the file with a new key, and asks the user to commit it.
     pub fn save(&self, context: &mut Context) -> Result<(), Stop> {
-        self.write(FILE)?;
+        self.write(KEY_FILE)?;
         // There may be no pending key, and one that is left behind is harmless.
-        let _ = fs::remove_file(PENDING);
-        let line = format!("Wrote a new signing key to {FILE}. Commit it.");
+        let _ = fs::remove_file(PENDING_KEY_FILE);
+        let line = format!("Wrote a new signing key to {KEY_FILE}. Commit it.");
         // A line of text would break the JSON.
         if context.ui.stream.is_some() {
             context.diagnostics.push(Diagnostic::warning("New signing key", line));
@@ -304,7 +300,7 @@ impl KeyFile {
 }
 
 fn unusable(reason: impl std::fmt::Display) -> Diagnostic {
-    Diagnostic::error("Cannot use the signing key", format!("{FILE} cannot be used: {reason}."))
+    Diagnostic::error("Cannot use the signing key", format!("{KEY_FILE} cannot be used: {reason}."))
         .help("Check the file's permissions, or restore it from version control.")
 }
 
@@ -348,8 +344,8 @@ pub fn create(
     if !is_needed {
         return Ok(());
     }
-    let settings = backend::settings_of_dir(context);
-    let identity = context.identity(&settings)?;
+    let settings = context.settings_of_dir();
+    let identity = LocalIdentity::shared(context, &settings)?;
     if !identity.is_recipient()? {
         return Err(created_by_outsider().into());
     }
@@ -370,7 +366,7 @@ pub fn created_by_outsider() -> Diagnostic {
 /// interrupted `state reseal`, if that run has signed the state with it.
 pub fn resume(context: &mut Context, backend: &dyn Backend) -> Result<Signing, Stop> {
     if backend.is_remote()
-        && let Ok(Some(file)) = KeyFile::read_from(PENDING)
+        && let Ok(Some(file)) = KeyFile::read_from(PENDING_KEY_FILE)
         && let Ok(state) = peek(backend, &file.current.verifier())
         // A missing state reads as an empty one, with any key.
         && !state.lineage.is_empty()
@@ -390,8 +386,8 @@ pub fn signer(
     identity: Option<Arc<LocalIdentity>>,
 ) -> Result<Signing, Stop> {
     let Some(KeyFile { current, next, .. }) = pinned(backend)? else { return Ok(Signing::Off) };
-    let settings = backend::settings_of_dir(context);
-    let identity = identity.map_or_else(|| context.identity(&settings), Ok)?;
+    let settings = context.settings_of_dir();
+    let identity = identity.map_or_else(|| LocalIdentity::shared(context, &settings), Ok)?;
     let open = |key: &SealedKey| {
         let unseal = |sealed: &str| identity.unseal(sealed);
         // Most users can decrypt the file, and need no additional request to the backend.
@@ -421,7 +417,7 @@ pub fn check_can_sign(locked: &LockedState) -> Result<(), Diagnostic> {
         return Ok(());
     }
     let detail = format!(
-        "{FILE} has two keys, and the one that signs the state was not encrypted for your \
+        "{KEY_FILE} has two keys, and the one that signs the state was not encrypted for your \
          identity. Nothing was changed."
     );
     let help = "If you are a new recipient, wait until that change has been applied.";
@@ -464,8 +460,8 @@ pub fn old_key_is_accepted(has_switched: bool) -> Diagnostic {
         )
     };
     let detail = format!(
-        "{FILE} has two keys, so a removed recipient who can write to the backend can still forge \
-         the state. {progress}"
+        "{KEY_FILE} has two keys, so a removed recipient who can write to the backend can still \
+         forge the state. {progress}"
     );
     Diagnostic::warning("Old signing key is still accepted", detail).help(help)
 }

@@ -10,7 +10,7 @@ use quorate_engine::plan::{Plan, StateAccess};
 use quorate_engine::state::{Record, State, sealed_attributes};
 
 use super::signing::KeyFile;
-use crate::run::session::registry;
+use crate::registry::registry;
 
 /// Returns [`Plan::state_access`]. `key_file` starts at the state's key, if that is signed.
 pub fn of(

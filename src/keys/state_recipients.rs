@@ -9,7 +9,7 @@ use quorate_engine::state::{LockedState, Recipients, State, sealed_texts};
 use quorate_providers::state_recipients::StateRecipients;
 
 use super::identity::LocalIdentity;
-use crate::run::session::registry;
+use crate::registry::registry;
 
 /// Returns the recipients in the `seal` block, or else the keys of the identity that the state is
 /// encrypted for. The result is empty if these are unknown. An offline plan has no `identity`.

@@ -5,7 +5,9 @@ use std::io;
 use std::sync::Arc;
 
 use quorate_engine::apply::Halt;
-use quorate_engine::config::{Config, Missing, Settings, VarInputs, load, root_values};
+use quorate_engine::config::{
+    Config, Missing, Settings, VarInputs, load, root_values, settings_of,
+};
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Reported};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{HeldLocks, Lease, StoreError};
@@ -16,10 +18,10 @@ use quorate_providers::modules::builtin_modules;
 use super::environment::Environment;
 use super::exit::Exit;
 use super::interrupt::HeldLock;
-use crate::args::{VariableArgs, terraform_names};
-use crate::backend::store_errors::state_failed;
-use crate::keys::identity::LocalIdentity;
+use super::terraform_names;
+use crate::args::VariableArgs;
 use crate::ui::Ui;
+use crate::wording::store_errors::state_failed;
 
 /// The context in which a command runs.
 pub struct Context {
@@ -112,6 +114,11 @@ impl Context {
         Ok(config)
     }
 
+    /// Reads the settings of the working directory, ignoring other configuration errors.
+    pub fn settings_of_dir(&mut self) -> Settings {
+        settings_of(".", &self.environment.files(), &mut self.sources)
+    }
+
     /// Adds the error of a command to the diagnostics, and returns its exit status.
     pub fn exit_status(&mut self, outcome: Result<Exit, Stop>) -> Exit {
         match outcome {
@@ -134,11 +141,6 @@ impl Context {
         let has_failed = self.diagnostics.has_errors();
         self.diagnostics.retain(|found| has_failed || found.fault == Fault::External);
         self.ui.flush_last_page()
-    }
-
-    /// Returns the user's identity, with the recipients from the configuration.
-    pub fn identity(&mut self, settings: &Settings) -> Result<Arc<LocalIdentity>, Stop> {
-        Ok(Arc::new(LocalIdentity::of(&self.environment, settings)?))
     }
 
     /// Resolves the root module's variables. `missing` sets how variables without a value are

@@ -16,9 +16,9 @@ use tokio::sync::watch;
 
 use super::exit::Exit;
 use super::runtime::Runtime;
-use crate::backend::store_errors::state_failed;
 use crate::view::stderr;
 use crate::wording::invocation::Invocation;
+use crate::wording::store_errors::state_failed;
 
 /// A state lock that a signal must release.
 pub struct HeldLock {

@@ -6,3 +6,4 @@ pub mod exit;
 pub mod interrupt;
 pub mod log;
 pub mod runtime;
+pub mod terraform_names;

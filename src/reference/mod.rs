@@ -15,7 +15,7 @@ use quorate_engine::source::Sources;
 use quorate_engine::value::{Type, Value};
 use quorate_providers::modules::{DESCRIPTIONS, ModuleFiles, builtin_modules};
 
-use crate::run::session::registry;
+use crate::registry::registry;
 use crate::view::json::value_json;
 
 /// Longer types are shortened to their kind, such as the `data.host` object that resources take.

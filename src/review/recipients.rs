@@ -7,7 +7,7 @@ use quorate_operations::backup::bucket::Bucket;
 
 use super::resource_type::ResourceType;
 use super::{Access, AccessKind};
-use crate::keys::signing::FILE;
+use crate::files::names::KEY_FILE;
 
 /// Returns the entries of the row `Access` that concern the state.
 pub fn access(plan: &Plan) -> Vec<Access> {
@@ -58,14 +58,14 @@ fn signing_keys(access: &StateAccess) -> Vec<Access> {
     let mut lines = Vec::new();
     if access.new_signing_key.is_some() {
         lines.push(format!(
-            "Whoever created the new signing key can sign the state. The author of {FILE} must be \
-             a remaining recipient"
+            "Whoever created the new signing key can sign the state. The author of {KEY_FILE} must \
+             be a remaining recipient"
         ));
     }
     if access.second_signing_key.is_some() {
         lines.push(format!(
             "Holders of the second signing key can forge the state, even if they are no longer \
-             recipients, until you drop it from {FILE}"
+             recipients, until you drop it from {KEY_FILE}"
         ));
     }
     lines.into_iter().map(|line| Access::grant(AccessKind::SigningKey, line)).collect()

@@ -19,9 +19,9 @@ use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_transport::Hosts;
 
-use super::session::registry;
 use crate::keys::identity::now;
 use crate::process::interrupt::Interrupts;
+use crate::registry::registry;
 use crate::review::{ca_rotation, kubernetes};
 use crate::view::Page;
 use crate::view::status::condition;

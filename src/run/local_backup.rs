@@ -23,10 +23,11 @@ use quorate_providers::etcd::resource::cluster::{
     ClusterAttrs, has_member, keeps_backups_on_hosts,
 };
 
-use super::session::{Session, registry};
+use super::session::Session;
 use crate::keys::identity::now;
 use crate::process::context::Context;
 use crate::process::interrupt::Interrupts;
+use crate::registry::registry;
 use crate::view::meter::ticker;
 
 /// The age in seconds from which an apply saves a backup although it changes nothing.

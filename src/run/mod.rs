@@ -1,4 +1,5 @@
-//! What the commands that change hosts share: the session, progress and their last lines.
+//! What the commands that change hosts share: the session, saved plans, releases, progress and
+//! their last lines.
 
 mod bucket_region;
 pub mod condition;
@@ -6,5 +7,8 @@ pub mod last_backup;
 pub mod local_backup;
 pub mod maintenance;
 pub mod new_keys;
+pub mod plan_file;
+pub mod recipient_change;
+pub mod releases;
 pub mod reporter;
 pub mod session;

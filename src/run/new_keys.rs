@@ -12,8 +12,8 @@ use quorate_providers::pki::RenewalWindow;
 use quorate_providers::tls::CA_LIFETIME;
 use time::Duration;
 
-use super::session::registry;
 use crate::process::context::{Context, Stop};
+use crate::registry::registry;
 
 /// The resource type of a CA.
 const CA: &str = "pki_ca";

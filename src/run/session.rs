@@ -1,7 +1,6 @@
 //! One run on a configuration. Connects the engine's stages to the hosts, state and identity.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use quorate_engine::plan::saved::SavedInputs;
 use quorate_engine::plan::{Plan, Planning, Schedule, schedule};
 use quorate_engine::preflight::certificate_start::{LaggingHost, last_to_accept};
 use quorate_engine::prepare::prepare;
-use quorate_engine::provider::{Env, Registry};
+use quorate_engine::provider::Env;
 use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::source::Sources;
 use quorate_engine::state::{Backend, Holder, LockedState, Overwrite, State, Status};
@@ -31,23 +30,23 @@ use quorate_providers::modules::builtin_modules;
 use quorate_providers::pki::{
     PkiCertificate, Signers, dropped_removals, dropped_serials, unknown_serials,
 };
-use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
-use quorate_transport::login::Login;
 use tokio::sync::watch;
 
-use super::bucket_region;
+use super::{bucket_region, releases};
 use crate::args::{VariableArgs, WorkArgs};
-use crate::backend::{self, WORKING_DIR, audit, missing_state, versions};
-use crate::files::releases;
+use crate::backend::{self, Access, audit, missing_state, versions};
+use crate::hosts::hosts;
 use crate::keys::identity::LocalIdentity;
 use crate::keys::signing::{self, KeyFile};
 use crate::keys::{recipients, state_access, state_recipients};
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
-use crate::process::interrupt::{HeldLock, Interrupts, runtime};
+use crate::process::exit::Exit;
 use crate::process::log::Logged;
-use crate::trust::{self, signers};
+use crate::registry::registry;
+use crate::state_copies;
+use crate::trust::signers;
 
 /// The inputs and connections of one run.
 pub struct Session {
@@ -69,63 +68,12 @@ pub struct Session {
     environment: Environment,
 }
 
-/// What a run does with the state.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
-    /// Never signs a remote state.
-    Read,
-    /// Changes the state, which needs the private signing key.
-    Write,
-    /// Changes the state, but signs it with a new key.
-    Rekey,
-}
-
 /// A plan and the observations that it is based on.
 pub struct PlanResult {
     /// The plan, with everything needed to apply it.
     pub planning: Planning,
     /// The observed state of the hosts.
     pub observed: Observed,
-}
-
-/// Returns all available resource types and data sources.
-pub fn registry() -> Registry {
-    let mut registry = quorate_operations::registry();
-    quorate_engine::provider::terraform_data::register(&mut registry);
-    registry
-}
-
-/// Creates the host connection pool, which caches the versions and digests of their binaries.
-fn hosts() -> Hosts {
-    let cache = Path::new(WORKING_DIR).join("host-binaries.json");
-    let environment: Environment = std::env::vars_os().collect();
-    let hosts = Hosts::new(&cache, Arc::new(ServiceClients)).with_login(etcd_login(&environment));
-    hosts.restricted(Box::new(move |to| trust::check_connection(&environment, to)))
-}
-
-/// Returns the etcd user and password from the environment, if either is set.
-fn etcd_login(environment: &Environment) -> Option<Login> {
-    let variable = |name| environment.get(name)?.into_string().ok();
-    let user = variable("QUORATE_ETCD_USER");
-    let password = variable("QUORATE_ETCD_PASSWORD");
-    if user.is_none() && password.is_none() {
-        return None;
-    }
-    Some(Login::new(user.unwrap_or("root".to_owned()), password.unwrap_or_default()))
-}
-
-/// Runs `work` with host connections and closes them afterwards, even on failure.
-pub fn with_hosts<T>(
-    lock: Option<HeldLock>,
-    work: impl AsyncFnOnce(&Hosts, &mut Interrupts) -> Result<T, Stop>,
-) -> Result<T, Stop> {
-    let hosts = Arc::new(hosts());
-    let (runtime, mut interrupts) = runtime(lock, hosts.clone())?;
-    runtime.block_on(async {
-        let outcome = work(&hosts, &mut interrupts).await;
-        hosts.close().await;
-        outcome
-    })
 }
 
 /// Reads the state of the working directory without locking it, for display.
@@ -153,7 +101,7 @@ pub fn offline_inputs(
     config: Config,
     variables: BTreeMap<Text, Value>,
 ) -> Result<Inputs, Stop> {
-    let now = context.identity(&config.settings)?.now();
+    let now = LocalIdentity::shared(context, &config.settings)?.now();
     let files = Arc::new(context.environment.files());
     Ok(Inputs { config: Arc::new(config), variables, registry: registry(), files, now })
 }
@@ -237,16 +185,17 @@ fn unfinished(state: &State) -> Option<Diagnostic> {
     Some(Diagnostic::warning("Unfinished changes", detail).help(help))
 }
 
-/// Locks the state of the working directory for a command that needs no configuration.
-pub fn lock_state(
+/// Records how a command ends, copies the state if it has changed, and passes the outcome on.
+pub fn finish_run(
     context: &mut Context,
-    operation: &str,
-    lock_timeout: Duration,
-) -> Result<LockedState, Stop> {
-    let backend = backend::of_dir(context)?;
-    let mut locked = backend::lock(context, backend, operation, lock_timeout)?;
-    audit::begin(&mut locked, None);
-    Ok(locked)
+    locked: &mut LockedState,
+    outcome: Result<Exit, Stop>,
+) -> Result<Exit, Stop> {
+    let exit = audit::record_exit(context, locked, outcome);
+    if exit != Exit::Interrupted {
+        state_copies::keep(context, locked);
+    }
+    Ok(exit)
 }
 
 impl Session {
@@ -282,7 +231,7 @@ impl Session {
         // The plan also contains the sources of the built-in modules.
         let mut config = load(".", &materials.config, &Builtins::new(), sources, diagnostics)?;
         // A plan file must not be able to run a command on this machine.
-        config.settings.sign_commands = backend::settings_of_dir(context).sign_commands;
+        config.settings.sign_commands = context.settings_of_dir().sign_commands;
         let files = Arc::new(materials.files.clone());
         let mut session = Session::of(context, config, materials.variables.clone(), files)?;
         session.inputs.now = materials.now;
@@ -305,7 +254,7 @@ impl Session {
         files: Arc<dyn Files>,
     ) -> Result<Session, Stop> {
         let config_graph = build(&config, &mut context.diagnostics)?;
-        let identity = context.identity(&config.settings)?;
+        let identity = LocalIdentity::shared(context, &config.settings)?;
         let config = Arc::new(config);
         let now = identity.now();
         let store = releases::store(&context.environment).frozen(context.environment.is_unattended);

@@ -18,12 +18,13 @@ use quorate_operations::state_copies::put::{Kept, NewCopy};
 use quorate_operations::state_copies::{CopyName, StateCopy, Storage, member_hosts, upload};
 use quorate_transport::Hosts;
 
-use crate::backend::{self, last_state};
+use crate::backend::last_state;
+use crate::hosts::with_hosts;
 use crate::keys::identity::{LocalIdentity, now};
 use crate::keys::local_key;
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
-use crate::run::session::{registry, with_hosts};
+use crate::registry::registry;
 use crate::wording::text::some_of;
 
 /// Returns the hosts of the members in a state.
@@ -133,7 +134,7 @@ impl Copying<'_> {
         if state.history.is_empty() && state.objects.is_empty() {
             return Vec::new();
         }
-        let settings = backend::settings_of_dir(context);
+        let settings = context.settings_of_dir();
         let identity = LocalIdentity::of(&context.environment, &settings).ok();
         let recipients = recipients(state, identity.as_ref());
         if recipients.is_empty() {
@@ -166,7 +167,7 @@ impl Copying<'_> {
     /// its signing key, unless the run is unattended: nobody would commit it.
     pub async fn after_changes(&self, context: &mut Context, is_complete: bool) {
         if !self.locked.is_remote() && !context.environment.is_unattended {
-            let settings = backend::settings_of_dir(context);
+            let settings = context.settings_of_dir();
             if let Err(Stop::Failed(error)) = local_key::create(context, &settings) {
                 context.diagnostics.push(error.as_warning());
             }

@@ -17,8 +17,7 @@ use quorate_providers::downloads::LOCK_FILE;
 use quorate_transport::connection::{Connection, Transport};
 use quorate_transport::error;
 
-use crate::backend;
-use crate::keys::signing;
+use crate::files::names::{KEY_FILE, PENDING_KEY_FILE, WORKING_DIR, backend_file};
 use crate::process::environment::Environment;
 use crate::wording::text::shell_word;
 
@@ -85,10 +84,10 @@ pub fn check_link(environment: &Environment, path: &Path) -> Result<(), Diagnost
 
 /// Checks the files with fixed names in the working directory, other than those of the state.
 pub fn check_working_directory(environment: &Environment) -> Result<(), Diagnostic> {
-    for name in [LOCK_FILE, signing::FILE, signing::PENDING, backend::WORKING_DIR] {
+    for name in [LOCK_FILE, KEY_FILE, PENDING_KEY_FILE, WORKING_DIR] {
         check_link(environment, Path::new(name))?;
     }
-    check_link(environment, &backend::file())
+    check_link(environment, &backend_file())
 }
 
 /// Checks the identity file of a `seal` block.

@@ -46,6 +46,13 @@ fn operations_import_only_earlier_ones() {
 }
 
 #[test]
+fn cli_modules_import_only_lower_layers() {
+    let layers = "registry wording files review view ui args process trust hosts keys backend \
+                  state_copies run reference commands main";
+    assert_layers(".", &[], layers);
+}
+
+#[test]
 fn crates_depend_only_on_lower_ones() {
     let crates = ["engine/language", "engine", "transport", "providers", "operations", "simulator"];
     for (index, directory) in crates.iter().enumerate() {
@@ -84,7 +91,7 @@ fn assert_layers(directory: &str, parent: &[&str], layers: &str) {
         let relative = file.strip_prefix(&source_root).unwrap().to_str().unwrap();
         let mut module: Vec<&str> = relative.trim_end_matches(".rs").split('/').collect();
         module.pop_if(|name| ["mod", "lib"].contains(name));
-        if module.contains(&"tests") {
+        if module.iter().any(|name| *name == "tests" || name.ends_with("_tests")) {
             continue;
         }
         let Some([layer, ..]) = module.strip_prefix(parent) else { continue };

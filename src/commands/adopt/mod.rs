@@ -16,10 +16,10 @@ use super::init;
 use super::init::configuration::{common_user, create_file};
 use super::init::migrate::InitArgs;
 use super::status::ssh_host;
+use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::with_hosts;
 use crate::wording::text::count;
 
 /// Arguments of `adopt`.

@@ -25,10 +25,10 @@ use super::machine::{MemberArg, SshHosts};
 use super::pod_network::{CNI_FILE, PodNetwork};
 use super::preparation::Preparation;
 use crate::commands::status::ssh_host;
-use crate::files::releases;
+use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};
-use crate::run::session::with_hosts;
+use crate::run::releases;
 
 /// The name of the generated file.
 pub const CONFIGURATION: &str = "main.hcl";

@@ -14,8 +14,8 @@ use quorate_providers::kubeadm::resource::readiness::NewNode;
 use super::machine::MemberArg;
 use super::pod_network::PodNetwork;
 use crate::commands::status::ssh_host;
-use crate::files::releases;
 use crate::process::context::Context;
+use crate::run::releases;
 
 const NODE_NAMES: &str = "a node name may contain only lowercase letters, digits, '-' and '.'";
 

@@ -16,12 +16,12 @@ use super::kubernetes::KubernetesArgs;
 use super::machine::MemberArg;
 use crate::args::switch;
 use crate::backend::proof::{prove_writes, require_lock};
-use crate::backend::store_errors::state_failed;
 use crate::backend::{SavedBackend, audit, configured_settings, connect, lock, setting_text};
 use crate::keys::{local_key, signing};
 use crate::process::context::{Context, Stop};
 use crate::state_copies;
 use crate::ui::MIGRATE;
+use crate::wording::store_errors::state_failed;
 
 /// Arguments of `init`.
 #[derive(Clone, Debug, Default, ClapArgs)]

@@ -18,13 +18,15 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Signing, peek, sealed_texts};
 use quorate_providers::downloads::ConfiguredVersion;
 
-use crate::args::terraform_names;
-use crate::backend::{self, WORKING_DIR};
-use crate::files::releases;
-use crate::keys::identity::{self, Location};
+use crate::backend;
+use crate::files::names::WORKING_DIR;
+use crate::keys::identity::{self, LocalIdentity, Location};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{checkout, registry};
+use crate::process::terraform_names;
+use crate::registry::registry;
+use crate::run::releases;
+use crate::run::session::checkout;
 use crate::view::page::Tone;
 
 /// Initializes the working directory. Safe to run repeatedly.
@@ -43,7 +45,7 @@ pub fn run(context: &mut Context, args: &InitArgs) -> Result<Exit, Stop> {
     };
     if let Some(config) = &config {
         // Reject invalid recipients now instead of at the first encryption.
-        context.identity(&config.settings)?;
+        LocalIdentity::shared(context, &config.settings)?;
     }
     let settings = config.as_ref().map(|config| &config.settings);
     let is_new = match settings.filter(|settings| !identity::uses_default(settings)) {

@@ -12,13 +12,13 @@ use quorate_engine::scope::Goal;
 
 use super::state::recover;
 use crate::args::WorkArgs;
-use crate::backend::PLAN;
-use crate::files::plan_file;
+use crate::backend::{Access, PLAN};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::runtime;
+use crate::run::plan_file;
 use crate::run::reporter::Reporter;
-use crate::run::session::{Access, Session};
+use crate::run::session::Session;
 use crate::view::notice::notices;
 
 /// Arguments of `plan`.

@@ -13,13 +13,13 @@ use quorate_engine::prepare::offline;
 use quorate_engine::scope::PlanOptions;
 
 use super::{PlanArgs, exit_status};
-use crate::files::{plan_file, releases};
 use crate::keys::signing::KeyFile;
 use crate::keys::{recipients, state_access, state_recipients};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::run::reporter::Reporter;
 use crate::run::session::{offline_inputs, peek_at, warn_about_plan};
+use crate::run::{plan_file, releases};
 use crate::view::notice::notices;
 use crate::{backend, trust};
 

@@ -6,9 +6,9 @@ use quorate_operations::contents::compare;
 
 use super::input::{Inputs, is_downloaded};
 use crate::backend::audit;
+use crate::hosts::with_hosts;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::with_hosts;
 use crate::view::difference;
 
 const OPERATION: &str = "snapshot diff";

@@ -45,7 +45,7 @@ pub fn decrypt_in_place(
 
 /// Empties a file, and returns a temporary one with its content.
 fn move_content(file: &mut File) -> io::Result<File> {
-    let mut copy = tempfile::tempfile_in(crate::backend::WORKING_DIR)?;
+    let mut copy = tempfile::tempfile_in(crate::files::names::WORKING_DIR)?;
     file.rewind()?;
     io::copy(file, &mut copy)?;
     file.set_len(0)?;

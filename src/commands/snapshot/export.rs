@@ -24,13 +24,16 @@ use quorate_transport::Hosts;
 
 use super::input::Inputs;
 use super::is_visible_to_git;
-use crate::backend::{self, audit};
+use crate::backend::lock_state;
+use crate::hosts::with_hosts;
+use crate::keys::identity::LocalIdentity;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::Interrupts;
+use crate::registry::registry;
 use crate::review::Field;
 use crate::run::maintenance::{begin, printer};
-use crate::run::session::{lock_state, peek, registry, with_hosts};
+use crate::run::session::{finish_run, peek};
 use crate::view::export::{namespace_summary, prefix_summary};
 use crate::view::usage::describe;
 
@@ -77,7 +80,7 @@ fn export_prefix(context: &mut Context, args: &ExportArgs, prefix: &[u8]) -> Res
     // The record comes first, so that no plaintext exists without it.
     locked.save(&[])?;
     let outcome = write(context, path, &export.text, &summary, Vec::from_iter(damage));
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }
 
 fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Result<Exit, Stop> {
@@ -85,8 +88,8 @@ fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Res
     let Selected { origin, part: stored, damage } =
         read(context, args, |snapshot| StoredNamespace::read(snapshot, name, args.only.clone()))?;
     let mut locked = lock_state(context, OPERATION, Duration::ZERO)?;
-    let settings = backend::settings_of_dir(context);
-    let identity = context.identity(&settings)?;
+    let settings = context.settings_of_dir();
+    let identity = LocalIdentity::shared(context, &settings)?;
     let decoded = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let sandbox = Sandbox::plan(hosts, locked.state(), &registry(), &*identity, stored).await?;
         decode(context, hosts, interrupts, &mut locked, sandbox).await
@@ -96,7 +99,7 @@ fn export_namespace(context: &mut Context, args: &ExportArgs, name: &str) -> Res
         let gaps = damage.into_iter().chain(undecoded(path, &export)).collect();
         write(context, path, &export.text, &summary, gaps)
     });
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }
 
 /// Returns the error for the resources that the API server has not decoded, if there are any.

@@ -12,9 +12,11 @@ use quorate_transport::Hosts;
 
 use super::catalog::Catalog;
 use super::{encrypted, healthy_source};
-use crate::backend::{self, WORKING_DIR, audit};
+use crate::backend::audit;
 use crate::commands::init;
 use crate::commands::status::member_hosts;
+use crate::files::names::WORKING_DIR;
+use crate::keys::identity::LocalIdentity;
 use crate::process::context::{Context, Stop};
 use crate::run::session::peek;
 use crate::view::meter::ticker;
@@ -77,8 +79,8 @@ impl<'a> Inputs<'a> {
     /// Looks where `restore` does, so that `latest` is the same snapshot for both.
     async fn download(&mut self, requested: &SnapshotSource) -> Result<OpenSnapshot, Stop> {
         let state = if is_downloaded(Some(requested)) { self.state()? } else { State::default() };
-        let settings = backend::settings_of_dir(self.context);
-        let identity = self.context.identity(&settings)?;
+        let settings = self.context.settings_of_dir();
+        let identity = LocalIdentity::shared(self.context, &settings)?;
         let mut catalog = Catalog::of_dir(self.context, self.hosts, &state);
         let source = catalog.resolve(requested, &identity, false).await?;
         catalog.fetch_unnamed(&source, &identity, self.if_damaged).await

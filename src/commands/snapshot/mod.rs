@@ -35,14 +35,16 @@ use quorate_transport::Hosts;
 
 use self::catalog::{Catalog, Fetched};
 use super::status::{member_hosts, members, ssh_host};
-use crate::backend::{self, audit};
+use crate::backend::{audit, lock_state};
 use crate::files::downloads;
-use crate::keys::identity::now;
+use crate::hosts::with_hosts;
+use crate::keys::identity::{LocalIdentity, now};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::Interrupts;
+use crate::registry::registry;
 use crate::run::maintenance::{begin, printer};
-use crate::run::session::{lock_state, peek, registry, with_hosts};
+use crate::run::session::{finish_run, peek};
 use crate::view::meter::ticker;
 use crate::wording::text::{clean, rfc3339, stamp};
 
@@ -268,8 +270,8 @@ fn verify(
     host: Option<&str>,
 ) -> Result<Exit, Stop> {
     let mut locked = lock_state(context, "snapshot verify", Duration::ZERO)?;
-    let settings = backend::settings_of_dir(context);
-    let identity = context.identity(&settings)?;
+    let settings = context.settings_of_dir();
+    let identity = LocalIdentity::shared(context, &settings)?;
     let begun = now();
     let mut precedes_kubernetes = false;
     let result = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
@@ -311,7 +313,7 @@ fn verify(
         record(&mut locked, &registry(), proof)?;
     }
     let outcome = result.and_then(|restored| print_verdict(context, restored));
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }
 
 /// Returns true if a test of the latest snapshot shows that the backups work, or that they fail.

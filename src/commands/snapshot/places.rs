@@ -14,8 +14,9 @@ use quorate_providers::attrs;
 use quorate_providers::etcd::resource::cluster::ClusterAttrs;
 
 use crate::process::environment::Environment;
+use crate::registry::registry;
 use crate::run::local_backup::owner;
-use crate::run::session::{checkout, registry};
+use crate::run::session::checkout;
 
 const CLUSTER: &str = "etcd_cluster";
 /// The object that connects API servers to etcd, whether or not Quorate has created them.

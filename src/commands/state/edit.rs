@@ -9,10 +9,11 @@ use quorate_engine::state::{Entry, LockedState, State, StoreError};
 use quorate_engine::suggest::did_you_mean;
 
 use crate::args::LockArgs;
+use crate::backend::lock_state;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
+use crate::registry::registry;
 use crate::review::SealedKeys;
-use crate::run::session::{lock_state, registry};
 use crate::state_copies;
 
 /// Arguments of `state mv`.

@@ -20,16 +20,17 @@ use recover::RecoverArgs;
 use reseal::ResealArgs;
 
 use crate::args::LockArgs;
-use crate::backend::store_errors::state_failed;
-use crate::backend::{self, audit, versions};
+use crate::backend::{self, Access, audit, versions};
 use crate::keys::signing;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::{Access, peek, registry};
+use crate::registry::registry;
+use crate::run::session::peek;
 use crate::state_copies;
 use crate::view::json::object_json;
 use crate::view::json::state::StateObject;
 use crate::view::state::write_object;
+use crate::wording::store_errors::state_failed;
 
 /// The subcommands of `state`.
 #[derive(Clone, Debug, Subcommand)]

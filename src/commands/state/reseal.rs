@@ -7,13 +7,13 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::state::{Overwrite, Resealed, Signing};
 
 use crate::args::LockArgs;
-use crate::backend::{self, audit};
+use crate::backend::{self, Access, audit};
+use crate::files::names::KEY_FILE;
 use crate::keys::identity::{Keyring, LocalIdentity};
 use crate::keys::recipients::{resealed, unreadable_warning};
-use crate::keys::signing::{self, FILE, KeyFile, NextKey, SealedKey};
+use crate::keys::signing::{self, KeyFile, NextKey, SealedKey};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
-use crate::run::session::Access;
 use crate::state_copies::{self, reseal::Resealing};
 use crate::ui::RESEAL;
 use crate::wording::text::count;
@@ -149,16 +149,16 @@ fn prepare(context: &mut Context, args: &ResealArgs) -> Result<Exit, Stop> {
         file.next = Some(NextKey { key, recipients: configured, removed: change.removed });
     }
     if file == before {
-        context.ui.line(format_args!("{FILE} is up to date."))?;
+        context.ui.line(format_args!("{KEY_FILE} is up to date."))?;
         return Ok(Exit::Success);
     }
-    file.write(FILE)?;
+    file.write(KEY_FILE)?;
     let result = match file.next {
         Some(_) => format!(
-            "Added a new key to {FILE}. Commit it together with the change of recipients. After \
-             that is applied, run this command again to drop the old key."
+            "Added a new key to {KEY_FILE}. Commit it together with the change of recipients. \
+             After that is applied, run this command again to drop the old key."
         ),
-        None => format!("Dropped the unused key from {FILE}. Commit it."),
+        None => format!("Dropped the unused key from {KEY_FILE}. Commit it."),
     };
     context.ui.page().prose(&result)?;
     Ok(Exit::Success)
@@ -175,7 +175,8 @@ fn new_key(context: &Context, ring: &Keyring) -> Result<(SealedKey, Signing), St
 
 fn removal_is_pending() -> Diagnostic {
     let detail = format!(
-        "{FILE} has a key for an earlier removal that has not been applied. Nothing was changed."
+        "{KEY_FILE} has a key for an earlier removal that has not been applied. Nothing was \
+         changed."
     );
     let help = "If that removal is merged, apply it first. Otherwise, restore the file from the main \
                 branch. Then run this command again.";

@@ -8,7 +8,7 @@ mod location;
 use std::fmt::Display;
 use std::fs;
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use quorate_engine::config::{Settings, UnsealMethods};
@@ -21,6 +21,7 @@ use quorate_providers::seal::{SealError, Sealer, UnsealError, Unsealer, generate
 use zeroize::Zeroizing;
 
 use crate::files::atomic_file;
+use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
 
 pub use keyring::Keyring;
@@ -130,6 +131,11 @@ impl LocalIdentity {
         crate::trust::check_seal(environment, &opening(settings))?;
         let recipients = recipients(settings)?;
         Ok(LocalIdentity { recipients, ..LocalIdentity::opening(environment, &opening(settings)) })
+    }
+
+    /// Like [`LocalIdentity::of`], for a command that shares the identity with its tasks.
+    pub fn shared(context: &Context, settings: &Settings) -> Result<Arc<LocalIdentity>, Stop> {
+        Ok(Arc::new(LocalIdentity::of(&context.environment, settings)?))
     }
 
     /// Uses the environment and these decryption settings. Encrypts only for the user's identity.

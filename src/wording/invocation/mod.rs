@@ -9,8 +9,8 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use clap::ArgMatches;
 use clap::parser::ValueSource;
-use clap::{ArgMatches, CommandFactory as _};
 use quorate_engine::addr::ModulePath;
 use quorate_engine::advice::{AdvisedCommand, Argument, Help, Quorate, Scope, help};
 use quorate_engine::config::{Config, VarSource};
@@ -18,8 +18,7 @@ use quorate_engine::diag::Diagnostics;
 use quorate_engine::scope::{Extent, Goal, PlanOptions, Target};
 
 use super::text::{clean, shell_word};
-use crate::commands::Args;
-use crate::run::session::registry;
+use crate::registry::registry;
 
 /// The options that pass to every command that accepts them.
 const ALWAYS_KEPT: [&str; 4] = ["lock-timeout", "parallelism", "powered-off", "etcdutl"];
@@ -28,9 +27,27 @@ const KEPT_TO_RESUME: &str = "exclude-survivor";
 
 const WIDER: &str = "\nA command without your -target or -exclude can change more. Read its plan.";
 
+/// What the CLI has made of its command line.
+pub(crate) struct ParsedCommand {
+    /// Builds the definition of the CLI, which says what options each command accepts.
+    pub definition: fn() -> clap::Command,
+    /// The directory of `-C`.
+    pub directory: Option<String>,
+    /// The SSH destination of a command that works without a state.
+    pub host: Option<String>,
+    /// The `-var` and `-var-file` options.
+    pub variables: Vec<VarSource>,
+    /// The options of `plan`, `apply` or `destroy`.
+    pub plan: Option<PlanOptions>,
+    /// True for `apply FILE`.
+    pub applies_saved_plan: bool,
+}
+
 /// The options of this run that an advised command may need. The default has none.
 #[derive(Clone, Debug, Default)]
 pub struct Invocation {
+    /// Builds the definition of the CLI. Only a run that has options to pass on needs it.
+    definition: Option<fn() -> clap::Command>,
     /// The directory of `-C`.
     directory: Option<String>,
     /// The SSH destination of a command that works without a state.
@@ -49,26 +66,25 @@ pub struct Invocation {
 }
 
 impl Invocation {
-    /// Reads the command line, from which both `args` and `matches` were parsed.
-    pub(crate) fn of(args: &Args, mut matches: &ArgMatches) -> Invocation {
+    /// Reads the command line, from which both `parsed` and `matches` come.
+    pub(crate) fn of(parsed: ParsedCommand, mut matches: &ArgMatches) -> Invocation {
         while let Some((_, of_subcommand)) = matches.subcommand() {
             matches = of_subcommand;
         }
-        let command = &args.command;
-        let planned = command.plan_options();
         // For a command that makes no plan of its own choosing, `-target` selects the cluster.
-        let targets_clusters = planned.is_none();
+        let targets_clusters = parsed.plan.is_none();
         let cluster = given(matches, "target").and_then(|target| target.parse().ok());
         let extent = cluster.map_or(Extent::All, |cluster| Extent::Only(vec![cluster]));
         let names = ALWAYS_KEPT.into_iter().chain([KEPT_TO_RESUME]);
         Invocation {
-            directory: args.chdir.as_ref().map(|path| path.display().to_string()),
-            host: command.host_without_state().map(str::to_owned),
-            variables: command.variables().given,
+            definition: Some(parsed.definition),
+            directory: parsed.directory,
+            host: parsed.host,
+            variables: parsed.variables,
             public_variables: BTreeSet::new(),
-            plan: planned.unwrap_or(PlanOptions { extent, ..PlanOptions::default() }),
+            plan: parsed.plan.unwrap_or(PlanOptions { extent, ..PlanOptions::default() }),
             targets_clusters,
-            applies_saved_plan: command.applies_saved_plan(),
+            applies_saved_plan: parsed.applies_saved_plan,
             restores_only_etcd: given(matches, "etcd-only").is_some(),
             verbatim: names.filter_map(|name| Some((name, given(matches, name)?))).collect(),
         }
@@ -169,7 +185,7 @@ impl Invocation {
     }
 
     fn variable_options(&self, command: &AdvisedCommand) -> Vec<String> {
-        if self.variables.is_empty() || !accepts(command, "var") {
+        if self.variables.is_empty() || !self.accepts(command, "var") {
             return Vec::new();
         }
         let variable_option = |source: &VarSource| match source {
@@ -206,7 +222,7 @@ impl Invocation {
         let mut options = Vec::new();
         for (name, value) in &self.verbatim {
             let is_kept = *name != KEPT_TO_RESUME || command.scope == Scope::SameRun;
-            if is_kept && accepts(command, name) {
+            if is_kept && self.accepts(command, name) {
                 options.push(option(name, value));
             }
         }
@@ -214,6 +230,15 @@ impl Invocation {
             options.push("-etcd-only".to_owned());
         }
         options
+    }
+
+    /// Returns true if the CLI defines an option for a command.
+    fn accepts(&self, command: &AdvisedCommand, name: &str) -> bool {
+        let Some(root) = self.definition.map(|build| build()) else { return false };
+        let mut path = command.subcommand.name().split(' ');
+        let definition = path.try_fold(&root, |parent, word| parent.find_subcommand(word));
+        definition
+            .is_some_and(|found| found.get_arguments().any(|arg| arg.get_long() == Some(name)))
     }
 
     /// Returns true if a command inherits the `-target` or `-exclude` of this run.
@@ -259,14 +284,6 @@ fn given(matches: &ArgMatches, name: &str) -> Option<String> {
         return None;
     }
     Some(values.map(|value| value.to_string_lossy()).collect::<Vec<_>>().join(","))
-}
-
-/// Returns true if the CLI defines an option for a command.
-fn accepts(command: &AdvisedCommand, name: &str) -> bool {
-    let root = Args::command();
-    let mut path = command.subcommand.name().split(' ');
-    let definition = path.try_fold(&root, |parent, word| parent.find_subcommand(word));
-    definition.is_some_and(|found| found.get_arguments().any(|arg| arg.get_long() == Some(name)))
 }
 
 fn makes_plan(command: &AdvisedCommand) -> bool {

@@ -5,11 +5,13 @@ use Scope::{AsWritten, Elsewhere, SameRun};
 
 use super::*;
 use crate::args::parse;
+use crate::commands::Args;
 
 fn invocation(line: &str) -> Invocation {
     let words = shlex::split(line).unwrap().into_iter().map(Into::into);
-    let (args, matches) = parse(words, &|_| None).unwrap_or_else(|error| panic!("{line}: {error}"));
-    Invocation::of(&args, &matches)
+    let (args, matches) =
+        parse::<Args>(words, &|_| None).unwrap_or_else(|error| panic!("{line}: {error}"));
+    args.invocation(&matches)
 }
 
 #[track_caller]

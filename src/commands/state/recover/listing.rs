@@ -11,7 +11,7 @@ use quorate_operations::state_copies::search::{Found, Search};
 
 use crate::keys::identity::{LocalIdentity, VARIABLE, now};
 use crate::process::context::{Context, Stop};
-use crate::run::session::registry;
+use crate::registry::registry;
 use crate::wording::text::{rfc3339, some_of};
 
 /// The most copies, and the most rejected files, that are listed. A host can claim a thousand.

@@ -21,14 +21,15 @@ use quorate_operations::state_copies::search::Search;
 use quorate_operations::state_copies::{Storage, member_hosts};
 
 use crate::args::{LockArgs, VariableArgs, switch};
-use crate::backend::{self, audit};
+use crate::backend::{self, Access, audit};
 use crate::commands::snapshot::access_key::access_key;
+use crate::hosts::with_hosts;
 use crate::keys::signing::{self, KeyFile, SealedKey};
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::runtime;
 use crate::run::local_backup::LocalBackups;
-use crate::run::session::{Access, Session, with_hosts};
+use crate::run::session::{Session, finish_run};
 use crate::ui::Question;
 use crate::{state_copies, trust};
 
@@ -333,5 +334,5 @@ fn import_cluster(
     {
         file.save(context)?;
     }
-    audit::finish(context, &mut locked, outcome)
+    finish_run(context, &mut locked, outcome)
 }

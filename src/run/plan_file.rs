@@ -19,8 +19,8 @@ use quorate_engine::scope::Goal;
 use quorate_engine::state::{LockedState, QuorateVersion, State};
 use serde_json::json;
 
-use super::atomic_file;
 use crate::args::{PlanOptionArgs, VariableArgs, WorkArgs};
+use crate::files::atomic_file;
 use crate::keys::identity::LocalIdentity;
 use crate::process::context::{Context, Stop};
 use crate::process::environment::Environment;
