@@ -1,9 +1,10 @@
 //! Describes the action planned for an object and the reasons for it.
 
 use quorate_engine::addr::{InstanceAddr, Key, quoted};
-use quorate_engine::plan::{Change, DeleteReason, PlannedObject, ReplaceReason};
+use quorate_engine::plan::{Change, DeleteReason, PlannedObject, ReplaceOrder, ReplaceReason};
 
-use super::sections::is_state_only;
+use super::objects::is_state_only;
+use super::row::Mark;
 
 /// Describes the planned action in Terraform's words, such as "will be created".
 pub fn of(object: &PlannedObject) -> &'static str {
@@ -107,4 +108,18 @@ fn delete_reason(addr: &InstanceAddr, reason: DeleteReason) -> Option<String> {
         (DeleteReason::Destroy | DeleteReason::AlreadyGone, _) => return None,
     };
     Some(format!("(because {because})"))
+}
+
+/// Returns the symbol for a change.
+pub fn mark(change: &Change) -> Mark {
+    match change {
+        Change::NoOp { .. } => Mark::Same,
+        Change::Read { .. } => Mark::Read,
+        Change::Create { .. } => Mark::Add,
+        Change::Update { .. } => Mark::Change,
+        Change::Delete { .. } => Mark::Remove,
+        Change::Forget { .. } => Mark::Forget,
+        Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. } => Mark::ReplaceCreateFirst,
+        Change::Replace { order: ReplaceOrder::DestroyThenCreate, .. } => Mark::Replace,
+    }
 }

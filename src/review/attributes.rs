@@ -8,11 +8,11 @@ use quorate_engine::scope::Goal;
 use quorate_engine::value::{Text, Value};
 use quorate_engine::world::Op;
 
-use super::Detail;
+use super::detail::Detail;
+use super::objects::host_of;
 use super::resource_type::ResourceType;
 use super::row::{Mark, Row};
 use super::schemas::{attr, schema};
-use super::sections::host_of;
 use super::value::{Position, brief, is_multi_line, leads};
 use super::value_diff::{names, push_difference};
 

@@ -6,17 +6,17 @@ use quorate_engine::plan::{Action, PlannedObject};
 use quorate_engine::quorum::{ClusterCondition, MemberChangeKind};
 use quorate_engine::value::Value;
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
-use quorate_providers::etcd::runner::stacked::is_stacked;
-use quorate_providers::etcd::{EtcdRelease, KnownMember};
 use quorate_providers::pki::shortened_lifetime;
 use serde::Serialize;
 
 use super::access::is_routine;
+use super::groups::grouped;
+use super::member_release::{converts, release, releases};
+use super::objects::{host_of, text};
 use super::resource_type::ResourceType::{self, *};
 use super::schemas::is_member;
-use super::sections::host_of;
-use super::settings::{Baseline, Comparison, text};
-use super::{ca_rotation, folded, grouped};
+use super::settings::{Baseline, Comparison};
+use super::{ca_rotation, folded};
 use crate::wording::text::{count, some_of};
 use ChangeKind::*;
 
@@ -184,11 +184,6 @@ pub fn of_settings(comparison: &Comparison<'_>) -> Vec<Described> {
         .collect()
 }
 
-fn release(member: &PlannedObject, value: &Value) -> Option<EtcdRelease> {
-    text(value, "version").or(text(value, "image"))?;
-    KnownMember::of(&member.addr, value)?.release
-}
-
 /// Returns true for an initial member of a new cluster, and for a member that joins a running one.
 fn joins(member: &PlannedObject) -> bool {
     let is_initial =
@@ -310,19 +305,6 @@ fn of_member(
         changes.push((Reconfigure, "Start etcd with its configured settings".to_owned()));
     }
     changes
-}
-
-/// Returns true if a stacked member gets its unit. It keeps its version.
-pub fn converts(member: &PlannedObject) -> bool {
-    let was_stacked = member.change.before().is_some_and(is_stacked);
-    was_stacked && member.change.after().is_some_and(|after| !is_stacked(after))
-}
-
-/// Returns the old and the new release of a member, if both are known and they differ.
-pub fn releases(member: &PlannedObject) -> Option<(EtcdRelease, EtcdRelease)> {
-    let from = release(member, member.change.before()?)?;
-    let to = release(member, member.change.after()?)?;
-    (from != to).then_some((from, to))
 }
 
 /// Describes an upgrade or a downgrade.

@@ -10,9 +10,10 @@ use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
 use super::changes::{Change, ChangeKind};
-use super::node_changes::{self, is_kubeadm};
+use super::field::Field;
+use super::node_changes;
+use super::objects::is_kubeadm;
 use super::settings::Comparison;
-use super::summary::Field;
 use super::{kubernetes, node_reports};
 use crate::wording::text::some_of;
 

@@ -4,23 +4,21 @@
 use std::collections::BTreeMap;
 
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::provider::machines::{NodeAction, NodeReport};
 use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::value::Value;
 use quorate_providers::attrs;
 use quorate_providers::builtin_block::is_in_snapshot_job;
-use quorate_providers::kube_formats::fields::{self, Fields};
 use quorate_providers::kubeadm::resource::{join, manifest};
 use quorate_providers::kubeadm::spec::{api_proxy, pod_ranges};
-use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::access::is_flannel_of_init;
+use super::new_cluster::{cluster_fields, creates_kubernetes, first_node};
+use super::objects::{is_member_or_node, previous, text};
 use super::preparation;
 use super::resource_type::ResourceType;
 use super::schemas::is_member;
-use super::settings::{is_member_or_node, previous, text};
 use super::timeline::load_balancer;
 use crate::wording::text::{count, some_of};
 
@@ -103,20 +101,6 @@ impl Creation {
     }
 }
 
-/// Returns true for the `kubeadm_cluster` of a cluster that does not exist yet.
-pub fn creates_kubernetes(nodes: &[NodeReport], object: &PlannedObject) -> bool {
-    ResourceType::of(&object.addr) == ResourceType::KubeadmCluster
-        && previous(object).is_none()
-        && first_node(nodes, object).is_some()
-}
-
-/// Returns the node on which the cluster of an object is created.
-fn first_node<'n>(nodes: &'n [NodeReport], object: &PlannedObject) -> Option<&'n NodeReport> {
-    let cluster = Kubernetes::name_of(&object.addr.module);
-    let mut own = nodes.iter().filter(|node| node.cluster == cluster);
-    own.find(|node| node.actions().any(|action| *action == NodeAction::Create))
-}
-
 /// Returns true if a plan creates members, and no member or node exists yet.
 pub fn is_everything_new(plan: &Plan) -> bool {
     let mut conditions = plan.conditions.values();
@@ -126,11 +110,6 @@ pub fn is_everything_new(plan: &Plan) -> bool {
     let mut machines = plan.objects.iter().filter(|object| is_member_or_node(object));
     machines.clone().any(|object| is_member(&object.addr))
         && machines.all(|object| previous(object).is_none() && object.importing.is_none())
-}
-
-/// Returns the declared settings of a `kubeadm_cluster`, unless they are sensitive.
-pub fn cluster_fields(cluster: &Value) -> Fields {
-    text(cluster, "cluster_configuration").and_then(fields::of_declared).unwrap_or_default()
 }
 
 /// Names the version and the nodes of a new Kubernetes cluster, among its `objects`.

@@ -10,10 +10,10 @@ use quorate_engine::world::{Host, Op, Step};
 use quorate_providers::kubeadm::recovery::has_encryption_keys;
 use serde_json::Value as Json;
 
-use super::SealedKeys;
+use super::groups::grouped;
+use super::objects::{host_of, text};
 use super::resource_type::ResourceType;
-use super::sections::host_of;
-use super::settings::text;
+use super::sealed_keys::SealedKeys;
 use crate::wording::text::some_of;
 
 /// Lists the directory trees, snapshots, data of pods and keys that the plan permanently deletes.
@@ -72,7 +72,7 @@ fn pruned_snapshots(plan: &Plan) -> Vec<String> {
             ));
         }
     }
-    let on_hosts = super::grouped(on_hosts).into_iter().map(|((old, new), hosts)| {
+    let on_hosts = grouped(on_hosts).into_iter().map(|((old, new), hosts)| {
         format!(
             "the oldest {} of up to {old} snapshots per host on {}, by the snapshot job",
             old - new,
@@ -113,7 +113,7 @@ fn has_data(member: &PlannedObject, step: &Step, path: &str) -> Option<bool> {
 }
 
 fn on_hosts(plan: &Plan, describe: fn(&PlannedObject, &Step) -> Option<String>) -> Vec<String> {
-    let all = super::grouped(plan.objects.iter().flat_map(|object| {
+    let all = grouped(plan.objects.iter().flat_map(|object| {
         let steps = object.change.steps().into_iter();
         steps.filter_map(move |step| describe(object, step).zip(step.host.as_ref()))
     }));

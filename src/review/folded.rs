@@ -12,17 +12,17 @@ use quorate_engine::scope::Goal;
 use quorate_engine::value::Value;
 use quorate_providers::kube_formats::fields;
 
+use super::action::{self, mark};
 use super::attributes::is_hidden;
-use super::node_changes::{has_notes_in_summary, outside_change};
-use super::object_diff::mark;
+use super::groups::grouped;
+use super::new_cluster::creates_kubernetes;
+use super::objects::{has_notes_in_summary, host_label, host_of, is_state_only, outside_change};
 use super::pem::planned_certificate;
 use super::resource_type::ResourceType;
 use super::row::{Kind, Mark, Row};
-use super::sections::{host_label, host_of, is_state_only};
 use super::settings::KUBERNETES_DOCUMENTS;
 use super::value::{Position, connection, is_multi_line, one_line};
 use super::value_diff::{names, push_difference};
-use super::{action, creation, grouped};
 use crate::wording::text::{count, listed, some_of};
 
 /// Attributes that only connect the resources of a module, or that the summary describes.
@@ -71,8 +71,7 @@ pub fn rows(plan: &Plan) -> Vec<Row> {
         rows.extend(listed("Hosts:", &hosts).into_iter().map(|line| Row::of(Kind::Reason, line)));
     }
     // The summary describes a new Kubernetes cluster better than its hundred resources do.
-    let is_counted =
-        plan.objects.iter().any(|object| creation::creates_kubernetes(&plan.nodes, object));
+    let is_counted = plan.objects.iter().any(|object| creates_kubernetes(&plan.nodes, object));
     let (counted, objects): (Vec<&PlannedObject>, Vec<&PlannedObject>) =
         objects.partition(|object| is_counted && object.change.action() == Action::Create);
     rows.extend(counts_by_module(&counted));

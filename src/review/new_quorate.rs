@@ -5,8 +5,8 @@ use quorate_engine::provider::schema::Role;
 use quorate_engine::state::QuorateVersion;
 
 use super::changes::{Change, ChangeKind};
+use super::objects::host_of;
 use super::schemas::attr;
-use super::sections::host_of;
 use super::value_diff::names;
 use crate::wording::text::some_of;
 

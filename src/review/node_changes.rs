@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::InstanceAddr;
-use quorate_engine::plan::{Drift, Plan, PlannedObject};
+use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::machines::{
     Disruption, NodeAction, NodeReport, NodeRole, PartUpgrade,
 };
@@ -13,32 +13,13 @@ use quorate_providers::kubeadm::resource::{cluster, manifest};
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
+use super::groups::grouped;
+use super::new_cluster::creates_kubernetes;
+use super::objects::{has_notes_in_summary, host_of, is_kubeadm, is_user};
 use super::resource_type::ResourceType;
-use super::sections::host_of;
 use super::settings::{Baseline, Comparison, Setting};
-use super::{creation, folded, grouped};
+use super::{creation, folded};
 use crate::wording::text::{count, some_of};
-
-/// Returns true for an object that configures or runs kubeadm.
-pub fn is_kubeadm(object: &PlannedObject) -> bool {
-    ResourceType::of(&object.addr).is_kubeadm() && !object.addr.is_on_lost_host()
-}
-
-/// Returns true if the summary lists the notes of an object as changes.
-pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
-    is_kubeadm(object) || ResourceType::of(&object.addr) == ResourceType::KubernetesManifest
-}
-
-/// Returns the drift that a plan reports as a change outside of Quorate.
-///
-/// A node whose change is resumed differs from the state because of that change. Its notes still
-/// name every setting that is reverted, so an edit by hand is not hidden.
-pub fn outside_change(object: &PlannedObject) -> Option<&Drift> {
-    match &object.drift {
-        Some(Drift::Changed { .. }) if object.is_resumed && is_kubeadm(object) => None,
-        drift => drift.as_ref(),
-    }
-}
 
 /// Describes what a restore does to Kubernetes. It changes no setting.
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
@@ -47,7 +28,7 @@ pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let changes = notes(&objects).into_iter().chain(membership(&plan.nodes)).map(|(_, line)| line);
     let turns = plan.disruptions.iter().filter(|turn| turn.cluster.is_some());
     let lines = changes.chain(turns.map(Disruption::description));
-    let lines = lines.chain(super::access::restored_users(plan));
+    let lines = lines.chain(restored_users(plan));
     lines.map(|line| format!("Kubernetes: {line}")).collect()
 }
 
@@ -57,7 +38,7 @@ pub fn changes(
     comparisons: &[Comparison<'_>],
     nodes: &[NodeReport],
 ) -> Vec<Change> {
-    let new_cluster = objects.iter().find(|object| creation::creates_kubernetes(nodes, object));
+    let new_cluster = objects.iter().find(|object| creates_kubernetes(nodes, object));
     if let Some(cluster) = new_cluster.and_then(|object| object.change.after()) {
         let description = creation::describe_kubernetes(cluster, objects);
         return vec![Change { kind: ChangeKind::Create, description }];
@@ -77,7 +58,7 @@ pub fn changes(
     changes.extend(etcd_certificates(objects));
     changes.extend(dropped_manifests(objects));
     changes.extend(firewall);
-    changes.extend(super::access::changed_users(objects));
+    changes.extend(changed_users(objects));
 
     // Without these lines, a plan that changes only undescribed objects would look empty.
     if changes.is_empty() {
@@ -300,4 +281,20 @@ fn restarts(nodes: &[NodeReport]) -> Option<Described> {
         return None;
     }
     Some((ChangeKind::Reconfigure, format!("Restart {} with new settings", some_of(programs))))
+}
+
+/// Returns the line of the field `Changes` for the users among the `objects` of a cluster.
+fn changed_users(objects: &[&PlannedObject]) -> Option<Described> {
+    let mut users = objects.iter().filter(|object| is_user(object));
+    // Those of a cluster that is destroyed have no steps, and need no mention.
+    if users.all(|user| user.change.steps().is_empty()) {
+        return None;
+    }
+    Some((ChangeKind::Reconfigure, "Change the users of Kubernetes (see Access below)".to_owned()))
+}
+
+/// Returns what a restore says about the users in its plan, if there are any.
+fn restored_users(plan: &Plan) -> Option<String> {
+    let has_users = plan.objects.iter().any(is_user);
+    has_users.then(|| "Give the users the access that the state has".to_owned())
 }

@@ -6,7 +6,7 @@ use quorate_engine::provider::machines::{
 };
 use serde_json::{Value as Json, json};
 
-use super::grouped;
+use super::groups::grouped;
 use crate::wording::text::some_of;
 
 /// Says which changes of nodes wait for a later plan, and why.

@@ -1,18 +1,22 @@
 //! Renders one object of a plan: its action, reasons, diff and steps.
 
 use quorate_engine::addr::{InstanceAddr, Mode};
-use quorate_engine::plan::{Action, Cause, Change, Drift, Plan, PlannedObject, ReplaceOrder};
+use quorate_engine::plan::{Action, Cause, Drift, Plan, PlannedObject};
 use quorate_engine::provider::Rollback;
 use quorate_engine::world::Step;
 
+use super::action::{self, mark};
 use super::attributes::{changed, drifted};
-use super::folded::flat_diff;
+use super::causes;
+use super::detail::Detail;
+use super::folded::{flat_diff, is_folded};
+use super::groups::grouped;
+use super::objects::{host_of, outside_change};
 use super::pem::planned_certificate;
 use super::row::{Kind, Mark, Row};
-use super::sections::{host_of, is_shown_elsewhere};
+use super::sections::is_shown_elsewhere;
 use super::value::{Position, leads};
 use super::value_diff::push_difference;
-use super::{Detail, action, causes, grouped, is_folded, outside_change};
 use crate::wording::text::{clean, count};
 
 /// The rendered parts of one planned object.
@@ -88,20 +92,6 @@ pub fn title(object: &PlannedObject) -> String {
             format!("{from} has moved to {}", object.addr)
         }
         _ => format!("{} {}", object.addr, action::of(object)),
-    }
-}
-
-/// Returns the symbol for a change.
-pub fn mark(change: &Change) -> Mark {
-    match change {
-        Change::NoOp { .. } => Mark::Same,
-        Change::Read { .. } => Mark::Read,
-        Change::Create { .. } => Mark::Add,
-        Change::Update { .. } => Mark::Change,
-        Change::Delete { .. } => Mark::Remove,
-        Change::Forget { .. } => Mark::Forget,
-        Change::Replace { order: ReplaceOrder::CreateThenDestroy, .. } => Mark::ReplaceCreateFirst,
-        Change::Replace { order: ReplaceOrder::DestroyThenCreate, .. } => Mark::Replace,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::UNIX_EPOCH;
 use quorate_engine::plan::Assumptions;
 use serde::Serialize;
 
-use super::Field;
+use super::field::Field;
 use crate::wording::text::{count, some_of};
 
 /// The checks of a real plan that need a host or a download.

@@ -4,10 +4,11 @@ use std::io;
 
 use quorate_engine::plan::Plan;
 
+use super::detail::Detail;
+use super::folded;
 use super::object_diff::Object;
 use super::row::{Kind, Row};
 use super::sections::{Place, sections};
-use super::{Detail, folded};
 
 /// A chunk of a rendered plan.
 pub enum Piece<'a> {

@@ -11,9 +11,9 @@ use quorate_providers::attrs;
 use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::host::{package, runtime};
 
-use super::grouped;
+use super::groups::grouped;
+use super::objects::host_of;
 use super::resource_type::ResourceType;
-use super::sections::host_of;
 use crate::wording::text::{count, some_of};
 
 /// Describes the preparation of the hosts of a new cluster.

@@ -10,9 +10,10 @@ use quorate_engine::world::Host;
 use quorate_providers::host::files;
 use quorate_providers::pki;
 
+use super::groups::grouped;
+use super::objects::{previous, text};
 use super::resource_type::ResourceType;
 use super::schemas::is_member;
-use super::settings::{previous, text};
 
 /// What a plan does with a module's `revoke_on_removal`.
 #[derive(Clone, Copy, PartialEq)]
@@ -28,7 +29,7 @@ pub fn revocation_switches(plan: &Plan) -> BTreeMap<&ModuleInstance, Switch> {
     let mut switches = BTreeMap::new();
     let lists =
         plan.objects.iter().filter(|object| ResourceType::of(&object.addr) == ResourceType::PkiCrl);
-    for (module, lists) in super::grouped(lists.map(|list| (&list.addr.module, list))) {
+    for (module, lists) in grouped(lists.map(|list| (&list.addr.module, list))) {
         let members = plan.objects.iter().filter(|object| object.addr.module == *module);
         let members: Vec<&PlannedObject> = members.filter(|it| is_member(&it.addr)).collect();
         // Only the list of a member that stays shows a change of the input.
@@ -88,7 +89,7 @@ pub fn left_on_disk(plan: &Plan) -> Vec<String> {
         }
         _ => format!("{host} keeps {}", what.concat()),
     };
-    super::grouped(kept).into_iter().map(line).collect()
+    grouped(kept).into_iter().map(line).collect()
 }
 
 /// An object that a plan removes from its host, or moves to another.

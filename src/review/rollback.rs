@@ -21,11 +21,12 @@ use quorate_providers::kubeadm::resource::user::User;
 use serde::Serialize;
 
 use super::access::{Access, AccessKind, is_routine};
-use super::changes::{ChangeKind, converts, releases};
+use super::changes::ChangeKind;
+use super::member_release::{converts, releases};
+use super::objects::{host_of, is_member_or_node, previous};
 use super::resource_type::ResourceType;
 use super::schemas::is_member;
-use super::sections::host_of;
-use super::settings::{Comparison, Setting, is_member_or_node, previous};
+use super::settings::{Comparison, Setting};
 use super::timeline::Timeline;
 use super::{ca_rotation, creation};
 use crate::wording::text::some_of;
@@ -63,7 +64,7 @@ pub struct Rollback {
     /// The hardest among its changes.
     pub kind: RollbackKind,
     /// The sentences for people.
-    #[serde(serialize_with = "super::summary::plain_lines")]
+    #[serde(serialize_with = "super::field::plain_lines")]
     pub description: Vec<Help>,
     /// The number of the step in the timeline from which there is no way back, counted from 1.
     pub point_of_no_return: Option<usize>,

@@ -4,7 +4,7 @@ use quorate_engine::plan::Safeguards;
 use quorate_engine::quorum::{Cluster, MemberChangeKind, Rollout, Stage, majority};
 use quorate_engine::world::Step;
 
-use super::grouped;
+use super::groups::grouped;
 use crate::wording::text::count;
 
 /// Describes the steps around the changes, and those that are left out.

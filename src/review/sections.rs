@@ -3,12 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use quorate_engine::plan::{Change, Plan, PlannedObject};
+use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::world::{Op, Step};
 
-use super::schemas::schema;
-use super::value::connection;
-use super::{Detail, action, grouped, is_folded};
+use super::action;
+use super::detail::Detail;
+use super::folded::is_folded;
+use super::groups::grouped;
+use super::objects::{host_label, host_of, is_state_only};
 use crate::wording::text::{clean, natural_sort_key};
 
 /// Where a change takes effect.
@@ -57,22 +59,6 @@ pub fn sections(plan: &Plan, detail: Detail) -> Vec<Section<'_>> {
         Place::State => (3, Vec::new()),
     });
     sections
-}
-
-/// Returns the name of an object's host.
-pub fn host_of(object: &PlannedObject) -> Option<&str> {
-    object.host()?.attr("name")?.as_str()
-}
-
-/// `infra0 (ssh root@10.0.0.6)`
-pub fn host_label(object: &PlannedObject) -> Option<String> {
-    Some(format!("{} ({})", host_of(object)?, connection(object.host()?)?))
-}
-
-/// Returns true if the change affects only the state.
-pub fn is_state_only(object: &PlannedObject) -> bool {
-    let Change::Update { planned, .. } = &object.change else { return false };
-    planned.steps.is_empty() && schema(&object.addr.block.kind).is_some()
 }
 
 /// Returns where an object's change takes effect.

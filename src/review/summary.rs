@@ -16,20 +16,24 @@ use quorate_providers::attrs;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
+use super::access::{self, Access};
 use super::changes::{Change, ChangeKind, changes, settings_outside_clusters};
 use super::control_plane::{self, KubernetesSummary};
 use super::creation::Creation;
-use super::node_changes::is_kubeadm;
+use super::field::{Field, plain_lines};
+use super::groups::grouped;
+use super::objects::{cluster_name, is_kubeadm};
 use super::offline::Offline;
+use super::overview::Overview;
 use super::removed_machines::left_on_disk;
+use super::rollback::{Rollback, RollbackKind};
 use super::rollout;
 use super::schemas::is_member;
+use super::sealed_keys::SealedKeys;
 use super::settings::Comparison;
-use super::unreached::excluded;
-use super::{
-    Access, Overview, Rollback, RollbackKind, SealedKeys, Timeline, access, ca_rotation, data_loss,
-    earlier_data, folded, grouped, held_back, new_quorate, node_reports, preparation,
-};
+use super::timeline::Timeline;
+use super::unreached::{excluded, held_back};
+use super::{ca_rotation, data_loss, earlier_data, folded, new_quorate, node_reports, preparation};
 use crate::wording::invocation::Invocation;
 use crate::wording::text::{count, some_of};
 
@@ -37,9 +41,6 @@ const REMOVAL_NEEDS_QUORUM: &str = "No member can be removed without quorum. If 
                                     permanently lost, see docs/disaster-recovery.md.";
 
 const FILES_ONLY: &str = "only files in local directories, where no etcd runs";
-
-/// A label and its lines. Views omit a field without lines.
-pub type Field = (&'static str, Vec<String>);
 
 /// The summary of a plan. Its JSON form is described in `docs/reference/formats.md`.
 #[derive(Serialize)]
@@ -71,13 +72,6 @@ pub struct Summary {
     /// True if no etcd runs for any member in the plan, so that there is no data to speak of.
     #[serde(skip)]
     is_files_only: bool,
-}
-
-pub(super) fn plain_lines<S: serde::Serializer>(
-    lines: &[Help],
-    serializer: S,
-) -> Result<S::Ok, S::Error> {
-    serializer.collect_seq(lines.iter().map(Help::plain))
 }
 
 #[derive(Serialize)]
@@ -485,11 +479,6 @@ fn name_if_left_on_lost_host(member: &PlannedObject) -> Option<&str> {
         return None;
     }
     before.attr("name")?.as_str()
-}
-
-/// Returns the name of the cluster whose members are in this module.
-pub fn cluster_name(module: &ModuleInstance) -> String {
-    if module.0.is_empty() { "etcd".to_owned() } else { module.to_string() }
 }
 
 /// Returns true if a rollout changes a member of this module.

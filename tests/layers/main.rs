@@ -53,6 +53,36 @@ fn cli_modules_import_only_lower_layers() {
 }
 
 #[test]
+fn review_modules_import_only_lower_layers() {
+    let layers = "detail field groups row schemas resource_type pem value text_diff value_diff \
+                  objects action causes attributes member_release new_cluster removed_machines \
+                  settings access folded sections object_diff pieces headline ca_rotation \
+                  kubernetes rollout node_reports offline unreached earlier_data sealed_keys \
+                  data_loss preparation timeline creation changes new_quorate node_changes \
+                  control_plane rollback overview summary";
+    assert_layers(".", &["review"], layers);
+}
+
+/// `review` re-exports items of its modules for the views. An import of such an item would hide
+/// its layer from the test above.
+#[test]
+fn review_modules_import_nothing_through_their_parent() {
+    let directory = root().join("src/review");
+    for file in rust_files(&directory) {
+        let relative = file.strip_prefix(root().join("src")).unwrap().to_str().unwrap();
+        for import in imports(&fs::read_to_string(&file).unwrap(), &module_of(relative)) {
+            if let [parent, name, ..] = &import[..]
+                && parent == "review"
+            {
+                let path = directory.join(name);
+                let is_module = path.is_dir() || path.with_extension("rs").is_file();
+                assert!(is_module, "{relative} must import {name} from the module that defines it");
+            }
+        }
+    }
+}
+
+#[test]
 fn crates_depend_only_on_lower_ones() {
     let crates = ["engine/language", "engine", "transport", "providers", "operations", "simulator"];
     for (index, directory) in crates.iter().enumerate() {
@@ -89,8 +119,7 @@ fn assert_layers(directory: &str, parent: &[&str], layers: &str) {
     let mut upward = Vec::new();
     for file in rust_files(&source_root) {
         let relative = file.strip_prefix(&source_root).unwrap().to_str().unwrap();
-        let mut module: Vec<&str> = relative.trim_end_matches(".rs").split('/').collect();
-        module.pop_if(|name| ["mod", "lib"].contains(name));
+        let module = module_of(relative);
         if module.iter().any(|name| *name == "tests" || name.ends_with("_tests")) {
             continue;
         }
@@ -109,6 +138,13 @@ fn assert_layers(directory: &str, parent: &[&str], layers: &str) {
     let listed: BTreeSet<String> = layers.into_iter().map(str::to_owned).collect();
     assert_eq!(existing, listed, "every module of {directory} needs a place in the layers");
     assert!(upward.is_empty(), "in {directory}:\n{}", upward.join("\n"));
+}
+
+/// Returns the path of the module in a file, which is given relative to `src`.
+fn module_of(file: &str) -> Vec<&str> {
+    let mut module: Vec<&str> = file.trim_end_matches(".rs").split('/').collect();
+    module.pop_if(|name| ["mod", "lib"].contains(name));
+    module
 }
 
 fn rust_files(path: &Path) -> Vec<PathBuf> {

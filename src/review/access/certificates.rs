@@ -9,8 +9,9 @@ use quorate_providers::pki::preview;
 use quorate_providers::tls::Certificate;
 
 use super::{Access, AccessKind};
+use crate::review::objects::{is_member_or_node, text};
 use crate::review::resource_type::ResourceType;
-use crate::review::settings::{Comparison, Setting, is_member_or_node, text};
+use crate::review::settings::{Comparison, Setting};
 
 /// The attributes with a CA bundle, each with the process that loads it.
 const BUNDLES: [(&str, &str); 3] = [

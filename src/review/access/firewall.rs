@@ -8,8 +8,9 @@ use quorate_providers::builtin_block::BuiltinBlock;
 
 use super::Access;
 use super::AccessKind::Firewall;
+use crate::review::objects::{previous, text};
 use crate::review::schemas::is_member;
-use crate::review::settings::{Comparison, previous, text};
+use crate::review::settings::Comparison;
 
 /// A source, and a port to which it may connect.
 type Rule<'v> = (&'v str, &'v str);

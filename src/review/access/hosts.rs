@@ -7,9 +7,9 @@ use quorate_engine::provider::machines::NodeAction;
 use quorate_engine::value::Value;
 
 use super::{Access, AccessKind, Effect};
-use crate::review::grouped;
+use crate::review::groups::grouped;
+use crate::review::objects::{is_member_or_node, previous, text};
 use crate::review::schemas::is_member;
-use crate::review::settings::{is_member_or_node, previous, text};
 use crate::review::value::connection;
 
 /// Lists the members and nodes that come or go, and any other host that is new to the state.

@@ -5,9 +5,10 @@
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_providers::kubeadm::spec::pod_network::{Backend, cni_file};
 
-use crate::review::creation::{cluster_fields, creates_kubernetes};
+use crate::review::new_cluster::{cluster_fields, creates_kubernetes};
+use crate::review::objects::text;
 use crate::review::resource_type::ResourceType::{self, *};
-use crate::review::settings::{Comparison, Setting, text};
+use crate::review::settings::{Comparison, Setting};
 
 /// A file that `init` writes beside `main.hcl`.
 const HARDENING: &str = include_str!("../../../examples/three-machines/hardening.hcl");

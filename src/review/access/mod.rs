@@ -12,6 +12,7 @@ mod initial;
 mod listeners;
 mod manifests;
 mod pod_network;
+mod recipients;
 mod resources;
 mod revocations;
 mod routine;
@@ -25,16 +26,14 @@ use std::collections::BTreeSet;
 use quorate_engine::plan::Plan;
 use serde::Serialize;
 
-use super::node_changes::is_kubeadm;
+use super::groups::grouped;
+use super::objects::{cluster_name, host_of, is_kubeadm, previous};
 use super::schemas::is_member;
-use super::sections::host_of;
-use super::settings::{Comparison, previous};
-use super::{cluster_name, grouped, recipients};
+use super::settings::Comparison;
 use crate::review::resource_type::ResourceType;
 
 pub use initial::is_flannel_of_init;
 pub use routine::is_routine;
-pub use users::{changed_users, restored_users};
 
 /// The direction of a change of access.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]

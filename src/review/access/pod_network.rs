@@ -7,7 +7,7 @@ use quorate_providers::kubeadm::spec::pod_network::{Backend, Tunnel};
 
 use super::Access;
 use super::AccessKind::Firewall;
-use crate::review::creation::creates_kubernetes;
+use crate::review::new_cluster::creates_kubernetes;
 use crate::review::resource_type::ResourceType;
 use crate::review::settings::{Baseline, Comparison};
 

@@ -3,8 +3,9 @@
 //! Quorate cannot tell a message of the day from an SSH key or a cron job, so it names them all.
 
 use super::{Access, AccessKind};
+use crate::review::objects::text;
 use crate::review::resource_type::ResourceType::*;
-use crate::review::settings::{Baseline, Comparison, text};
+use crate::review::settings::{Baseline, Comparison};
 
 /// Describes a handwritten resource that is created or deleted. Returns `None` for any other
 /// change, which is described setting by setting.

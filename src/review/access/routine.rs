@@ -6,7 +6,7 @@
 use quorate_providers::downloads::Product;
 
 use super::initial;
-use crate::review::changes::releases;
+use crate::review::member_release::releases;
 use crate::review::resource_type::ResourceType::*;
 use crate::review::schemas::is_member;
 use crate::review::settings::{Baseline, Comparison, Setting};

@@ -7,9 +7,10 @@ use quorate_providers::tls::crl::Serial;
 
 use super::AccessKind::{self, *};
 use super::{Access, imported_names};
+use crate::review::objects::text;
 use crate::review::resource_type::ResourceType::*;
 use crate::review::schemas::is_member;
-use crate::review::settings::{Comparison, Elements, Setting, text};
+use crate::review::settings::{Comparison, Elements, Setting};
 
 /// Describes a setting: by who gains and who loses if that is known, and otherwise by its values.
 pub fn of(plan: &Plan, comparison: &Comparison<'_>, setting: &Setting) -> Vec<Access> {

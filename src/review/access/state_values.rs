@@ -7,8 +7,8 @@ use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
 use super::{Access, AccessKind};
+use crate::review::objects::is_member_or_node;
 use crate::review::resource_type::ResourceType;
-use crate::review::settings::is_member_or_node;
 
 const ARGUMENTS: [&str; 2] = ["input", "triggers_replace"];
 

@@ -9,9 +9,10 @@ use quorate_providers::builtin_block::BuiltinBlock;
 
 use super::certificates::cas;
 use super::{Access, AccessKind};
+use crate::review::objects::text;
 use crate::review::resource_type::ResourceType;
 use crate::review::schemas::is_member;
-use crate::review::settings::{Baseline, Comparison, KUBERNETES_DOCUMENTS, text};
+use crate::review::settings::{Baseline, Comparison, KUBERNETES_DOCUMENTS};
 
 /// Reports an object that gives its host other bytes, although none of its settings differs. All
 /// `comparisons` and the `listed` changes of access may explain that.

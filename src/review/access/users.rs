@@ -1,16 +1,11 @@
 //! The users of Kubernetes: who gets a role, and whose kubeconfigs stop working.
 
-use quorate_engine::plan::{Plan, PlannedObject};
+use quorate_engine::plan::PlannedObject;
 use quorate_providers::kubeadm::api::bindings::SetBinding;
 use quorate_providers::kubeadm::resource::user::{self, User};
 
 use super::{Access, AccessKind};
-use crate::review::changes::{ChangeKind, Described};
-use crate::review::resource_type::ResourceType;
-
-fn is_user(object: &PlannedObject) -> bool {
-    ResourceType::of(&object.addr) == ResourceType::KubernetesUser
-}
+use crate::review::objects::is_user;
 
 /// Describes the change of a user. Returns `None` for any other object.
 pub fn access(object: &PlannedObject) -> Option<Vec<Access>> {
@@ -60,20 +55,4 @@ pub fn access(object: &PlannedObject) -> Option<Vec<Access>> {
 
 fn revoked(name: &str) -> Access {
     Access::revoke(AccessKind::User, format!("All existing kubeconfigs of {name} stop working"))
-}
-
-/// Returns the line of the field `Changes` for the users among the `objects` of a cluster.
-pub fn changed_users(objects: &[&PlannedObject]) -> Option<Described> {
-    let mut users = objects.iter().filter(|object| is_user(object));
-    // Those of a cluster that is destroyed have no steps, and need no mention.
-    if users.all(|user| user.change.steps().is_empty()) {
-        return None;
-    }
-    Some((ChangeKind::Reconfigure, "Change the users of Kubernetes (see Access below)".to_owned()))
-}
-
-/// Returns what a restore says about the users in its plan, if there are any.
-pub fn restored_users(plan: &Plan) -> Option<String> {
-    let has_users = plan.objects.iter().any(is_user);
-    has_users.then(|| "Give the users the access that the state has".to_owned())
 }

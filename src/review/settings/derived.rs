@@ -6,8 +6,9 @@ use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::Plan;
 use quorate_engine::value::Value;
 
-use super::{Comparison, Setting, text};
-use crate::review::changes::{converts, releases};
+use super::{Comparison, Setting};
+use crate::review::member_release::{converts, releases};
+use crate::review::objects::text;
 use crate::review::removed_machines::revocation_switches;
 use crate::review::resource_type::ResourceType::{self, *};
 use crate::review::schemas::is_member;

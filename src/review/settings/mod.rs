@@ -10,16 +10,16 @@ mod volumes;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::addr::{BlockAddr, InstanceAddr, Key};
-use quorate_engine::plan::{Action, Drift, Plan, PlannedObject};
+use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::schema::Role;
 use quorate_engine::scope::Goal;
 use quorate_engine::value::{Text, Value};
 use quorate_providers::builtin_block::{BuiltinBlock, is_in_snapshot_job};
 use quorate_providers::kube_formats::fields;
 
+use super::objects::{host_label, is_member_or_node, previous};
 use super::resource_type::ResourceType;
-use super::schemas::{is_member, schema};
-use super::sections::host_label;
+use super::schemas::schema;
 use super::value_diff::names;
 
 pub use setting::{Elements, Setting};
@@ -192,24 +192,6 @@ impl<'p> Comparison<'p> {
 fn without_old_values(settings: Vec<Setting>) -> Vec<Setting> {
     let declared = settings.into_iter().filter(|setting| setting.new.is_some());
     declared.map(|setting| Setting { old: None, ..setting }).collect()
-}
-
-/// Returns a string attribute, unless it is sensitive.
-pub fn text<'v>(object: &'v Value, name: &str) -> Option<&'v str> {
-    object.attr(name).filter(|value| !value.is_sensitive() && !object.is_sensitive())?.as_str()
-}
-
-/// Returns true for an object that makes its host a member of etcd or a node of Kubernetes.
-pub fn is_member_or_node(object: &PlannedObject) -> bool {
-    is_member(&object.addr) || ResourceType::of(&object.addr) == ResourceType::KubeadmJoin
-}
-
-/// Returns an object's attributes before the plan, even if it has disappeared from its host.
-pub fn previous(object: &PlannedObject) -> Option<&Value> {
-    match &object.drift {
-        Some(Drift::Gone { stored }) => Some(stored),
-        _ => object.change.before(),
-    }
 }
 
 fn part(object: &Value, name: &str) -> Option<Value> {

@@ -8,8 +8,8 @@ use quorate_engine::value::Value;
 use quorate_providers::attrs;
 use quorate_providers::kubeadm::spec::api_proxy;
 
+use crate::review::objects::text;
 use crate::review::resource_type::ResourceType;
-use crate::review::settings::text;
 use crate::wording::text::some_of;
 
 /// The user's steps around an apply, each as a sentence.

@@ -12,9 +12,7 @@ use quorate_engine::quorum::{Cluster, ClusterCondition, MemberChangeKind, Rollou
 use quorate_operations::rolling;
 use serde::Serialize;
 
-use super::cluster_name;
-use super::node_changes::is_kubeadm;
-use super::settings::{is_member_or_node, text};
+use super::objects::{cluster_name, is_kubeadm, is_member_or_node, text};
 use crate::wording::text::clean;
 
 pub use availability::Availability;

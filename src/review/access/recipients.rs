@@ -5,9 +5,9 @@ use quorate_engine::plan::{Plan, StateAccess};
 use quorate_engine::state::RecipientChange;
 use quorate_operations::backup::bucket::Bucket;
 
-use super::resource_type::ResourceType;
 use super::{Access, AccessKind};
 use crate::files::names::KEY_FILE;
+use crate::review::resource_type::ResourceType;
 
 /// Returns the entries of the row `Access` that concern the state.
 pub fn access(plan: &Plan) -> Vec<Access> {
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn removal_names_the_kubernetes_keys() {
         let state =
-            parse(include_bytes!("../../state-examples/0.1.0/quorate.state.json"), "").unwrap();
+            parse(include_bytes!("../../../state-examples/0.1.0/quorate.state.json"), "").unwrap();
         let removed = ["age1bob".to_owned()].into();
         let change = RecipientChange { removed, ..RecipientChange::default() };
         let mut plan = Plan { recipients: Some(change), ..Plan::default() };
