@@ -250,11 +250,17 @@ async fn broken_api_server_is_repaired_before_a_lost_machine_is_replaced() {
 #[tokio::test(start_paused = true)]
 async fn reinstalled_machine_joins_again() {
     let cluster = Cluster::shared().await;
-    cluster.simulation.workload(|workload| workload.cordon("cp0"));
     cluster.reinstall("cp0");
     cluster.converge(&THREE).await;
     cluster.assert_kept_serving();
-    // Its Node object has stayed, with what the user has set there.
+}
+
+#[tokio::test(start_paused = true)]
+async fn reinstalled_machine_keeps_what_the_user_has_set_on_its_node_object() {
+    let cluster = Cluster::shared().await;
+    cluster.simulation.workload(|workload| workload.cordon("cp0"));
+    cluster.reinstall("cp0");
+    cluster.converge(&THREE).await;
     assert_eq!(cluster.simulation.workload(|workload| workload.cordoned()), ["cp0"]);
 }
 
