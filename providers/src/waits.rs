@@ -1,7 +1,7 @@
 //! Every condition that a step can wait for, and its evaluation.
 //!
 //! A condition's type is declared beside the code that builds and evaluates its step. Only the
-//! types in [`Wait`] convert into the condition of a step, and [`status`] matches all of them. So a
+//! types in `Wait` convert into the condition of a step, and `status` matches all of them. So a
 //! wait that nothing evaluates does not compile, and no job needs to know which waits it may get.
 
 use quorate_engine::provider::{Conditions, WaitStatus};
