@@ -5,7 +5,7 @@ use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Argument, Help, Quorate, help};
 
 /// The page for clusters without a state, on which only `status HOST` and `snapshot save` work.
-pub const REPAIR_GUIDE: &str = "docs/repair-before-adoption.md";
+pub const REPAIR_GUIDE: &str = "docs/adopt.md#repair-a-cluster-before-you-adopt-it";
 
 /// The edit that converts kubeadm's stacked members.
 pub const CONVERT: &str = "Convert the members to systemd: remove `stacked = true` from the etcd \

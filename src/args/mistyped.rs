@@ -26,7 +26,7 @@ const ETCD_TASKS: [(&[&str], &str); 17] = [
     (&["recover", "repair"], "start with \"quorate status\"; see docs/disaster-recovery.md"),
     (
         &["upgrade", "update", "downgrade", "rollback"],
-        "change the version or settings and run \"quorate apply\"; see docs/upgrade.md",
+        "change the version or settings and run \"quorate apply\"; see docs/etcd.md#upgrade-etcd",
     ),
     (
         &["rotate", "rotate-ca", "renew", "cert renew", "cert rotate"],
@@ -38,11 +38,11 @@ const ETCD_TASKS: [(&[&str], &str); 17] = [
     ),
     (
         &["compact", "compaction", "defragment"],
-        "\"quorate defrag\" compacts a full database; see docs/compaction-and-defragmentation.md",
+        "\"quorate defrag\" compacts a full database; see docs/etcd.md#defragment-the-cluster",
     ),
     (
         &["member", "members", "scale", "add", "remove", "replace", "join"],
-        "edit \"members\" and run \"quorate apply\"; see docs/scale-and-replace-members.md",
+        "edit \"members\" and run \"quorate apply\"; see docs/etcd.md#scale-and-replace-members",
     ),
     (
         &["create", "deploy", "install", "bootstrap"],
@@ -50,7 +50,7 @@ const ETCD_TASKS: [(&[&str], &str); 17] = [
     ),
     (&["revoke", "cert revoke"], "add it to \"revoked_serials\"; see docs/certificates.md"),
     (&["patch", "drain"], "run \"quorate reboot\"; see docs/restart-and-reboot.md"),
-    (&["diff", "drift"], "run \"quorate plan\"; see docs/drift.md"),
+    (&["diff", "drift"], "run \"quorate plan\"; see docs/monitoring.md#detect-drift"),
     (&["kubeconfig"], "run \"quorate kubernetes kubeconfig FILE\"; see docs/kubernetes.md"),
     (&["unlock"], "run \"quorate force-unlock ID\"; see docs/troubleshooting.md"),
     (
@@ -96,7 +96,7 @@ pub fn suggest(mut error: clap::Error, root: &clap::Command, line: &[OsString]) 
     let typed = typed.trim_start_matches('-').split('=').next().unwrap_or_default();
     // The nearest flag, `-renew-only`, does something else.
     if typed.starts_with("refresh") {
-        let tip = "every plan reads the hosts; see docs/drift.md";
+        let tip = "every plan reads the hosts; see docs/monitoring.md#detect-drift";
         error.remove(ContextKind::SuggestedArg);
         error.remove(ContextKind::Usage);
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));

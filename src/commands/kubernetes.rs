@@ -204,7 +204,7 @@ fn describe(
         None => help!(
             "Wrote {path}, which expires in {lifetime}. Anyone who can read it controls the \
              cluster.\nIt cannot be revoked, unlike the kubeconfig of a name in `users`. See \
-             docs/kubernetes-certificates.md."
+             docs/access.md."
         ),
     };
     let mut page = context.ui.page();

@@ -154,6 +154,7 @@ fn guessed_commands_point_to_a_command_and_an_existing_page() {
         let text = refused(line);
         assert!(text.contains(&format!("\"quorate {command}\"")), "{line}: {text}");
         let page = text.split_whitespace().find(|word| word.starts_with("docs/")).unwrap();
+        let page = page.split('#').next().unwrap();
         assert!(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(page).exists(), "{page}");
     }
     assert!(!refused("state remove x.y").contains("members"), "tips apply to one level only");

@@ -18,7 +18,8 @@ fn pages() -> Vec<(PathBuf, String)> {
 /// Returns the path and content of each file in the repository that has one of the extensions.
 fn files(extensions: &[&str]) -> Vec<(PathBuf, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let names = "docs engine examples modules providers src state-examples tests";
+    let names = "docs engine examples modules operations providers quickstart.d simulator src \
+                 state-examples tests";
     let mut directories = vec![root.to_owned()];
     directories.extend(names.split(' ').map(|name| root.join(name)));
     let mut files = Vec::new();
@@ -43,6 +44,11 @@ fn anchor(heading: &str) -> String {
     heading.trim().to_lowercase().chars().filter(kept).collect::<String>().replace(' ', "-")
 }
 
+fn has_heading(page: &Path, wanted: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap_or_default();
+    text.lines().any(|line| line.starts_with('#') && anchor(line.trim_start_matches('#')) == wanted)
+}
+
 #[test]
 fn links_resolve_to_files_and_headings() {
     let link = Regex::new(r"\]\(([^)#\s]*)(?:#([^)\s]*))?\)").unwrap();
@@ -55,12 +61,7 @@ fn links_resolve_to_files_and_headings() {
             };
             let is_there = match found.get(2) {
                 None => target.exists(),
-                Some(wanted) => {
-                    fs::read_to_string(&target).unwrap_or_default().lines().any(|line| {
-                        line.starts_with('#')
-                            && anchor(line.trim_start_matches('#')) == wanted.as_str()
-                    })
-                }
+                Some(wanted) => has_heading(&target, wanted.as_str()),
             };
             if !is_there {
                 broken.push(format!("{}: {}", page.display(), &found[0]));
@@ -97,12 +98,17 @@ fn every_documented_command_parses() {
 #[test]
 fn pages_mentioned_in_source_files_exist() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mention = Regex::new(r"https?://\S+|(docs/[A-Za-z0-9/_-]+\.md)").unwrap();
+    let mention = Regex::new(r"https?://\S+|(docs/[A-Za-z0-9/_-]+\.md)(?:#([\w-]+))?").unwrap();
     let mut missing = Vec::new();
     for (file, text) in files(&["rs", "hcl"]) {
-        for page in mention.captures_iter(&text).filter_map(|found| found.get(1)) {
-            if !root.join(page.as_str()).is_file() {
-                missing.push(format!("{}: {}", file.display(), page.as_str()));
+        for found in mention.captures_iter(&text) {
+            let Some(page) = found.get(1).map(|page| root.join(page.as_str())) else { continue };
+            let is_there = match found.get(2) {
+                None => page.is_file(),
+                Some(wanted) => has_heading(&page, wanted.as_str()),
+            };
+            if !is_there {
+                missing.push(format!("{}: {}", file.display(), &found[0]));
             }
         }
     }

@@ -8,8 +8,10 @@ use super::*;
 
 const RESOURCES: &str = "# Resources and data sources
 
-This page is generated from the schemas. `quorate explain TYPE` prints one entry.
-To import an existing object, use an `import` block.
+This page is generated from the schemas. It has the types that you may want to declare yourself. The
+others are the parts of the [built-in modules](modules.md), and are only listed.
+`quorate explain TYPE` prints the entry of any type. To import an existing object, use an `import`
+block.
 
 ";
 const MODULES: &str = "# Built-in modules
@@ -20,22 +22,55 @@ The examples simulate hosts in local directories. Omit `transport` to connect to
 
 ";
 
+/// The beginnings of the names of the types that only make sense as a part of a built-in module.
+const MODULE_PARTS: [&str; 3] = ["container_runtime", "etcd_", "kube"];
+
+fn is_module_part(entry: &Entry) -> bool {
+    entry.name.ends_with("_release") || MODULE_PARTS.iter().any(|part| entry.name.starts_with(part))
+}
+
 fn page(head: &str, entries: &[Entry]) -> String {
-    let link = |entry: &Entry| {
+    let (parts, entries): (Vec<&Entry>, Vec<&Entry>) =
+        entries.iter().partition(|entry| is_module_part(entry));
+    let mut page = head.to_owned();
+    for entry in &entries {
         let anchor = entry.name.replace(['.', ':'], "");
-        format!("- [{}](#{anchor}): {}\n", entry.name, entry.about)
-    };
-    let contents: String = entries.iter().map(link).collect();
-    let all: Vec<String> = entries.iter().map(Entry::to_string).collect();
-    format!("{head}{contents}\n{}", all.join("\n"))
+        page += &format!("- [{}](#{anchor}): {}\n", entry.name, entry.about);
+    }
+    for part in parts {
+        page += &format!("- `{}`: {}\n", part.name, part.about);
+    }
+    for entry in entries {
+        page += &format!("\n{entry}");
+    }
+    page
+}
+
+/// Returns the modules. The two for etcd share most of their fields, which only the first keeps.
+fn modules_without_repeats() -> Vec<Entry> {
+    let mut modules = modules();
+    let systemd = modules.iter().find(|entry| entry.name == "builtin:etcd-systemd").unwrap();
+    let shared: Vec<String> =
+        arguments(systemd).chain(&systemd.results).map(Field::to_string).collect();
+    let pod = modules.iter_mut().find(|entry| entry.name == "builtin:etcd-static-pod").unwrap();
+    for fields in pod.arguments.iter_mut().map(|(_, fields)| fields).chain([&mut pod.results]) {
+        let names = fields.extract_if(.., |field| shared.contains(&field.to_string()));
+        let name = Vec::from_iter(names.map(|field| field.name)).join("`, `");
+        if !name.is_empty() {
+            let about = "As in [etcd-systemd](#builtinetcd-systemd).".to_owned();
+            fields.push(Field { name, form: String::new(), about });
+        }
+    }
+    modules
 }
 
 /// `SNAPSHOTS=overwrite` writes the pages.
 #[test]
 fn reference_pages_are_up_to_date() {
-    for (name, page) in
-        [("resources", page(RESOURCES, &types())), ("modules", page(MODULES, &modules()))]
-    {
+    for (name, page) in [
+        ("resources", page(RESOURCES, &types())),
+        ("modules", page(MODULES, &modules_without_repeats())),
+    ] {
         let path = format!("{}/docs/reference/{name}.md", env!("CARGO_MANIFEST_DIR"));
         snapbox::assert_data_eq!(page, snapbox::Data::read_from(Path::new(&path), None).raw());
     }

@@ -24,7 +24,7 @@ pub fn prefix_summary(origin: &str, path: &Path, export: &PrefixExport) -> Vec<F
         left_out.push(format!("{keys}, which -revision={} exports", deleted.revision));
     }
     let next = "To write the missing keys back, follow \"Recover other keys\" in \
-                docs/recover-deleted-data.md. Then delete the file, which is not encrypted.";
+                docs/backup-and-restore.md. Then delete the file, which is not encrypted.";
     vec![
         ("Snapshot", vec![origin.to_owned()]),
         ("Exported", vec![format!("{} to {}", count(export.keys, "key"), path.display())]),

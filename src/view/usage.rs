@@ -205,7 +205,7 @@ fn advice(usage: &Usage, invocation: &Invocation) -> [Field; 2] {
             ),
         ),
     };
-    let remedy = invocation.text(remedy + " See docs/compaction-and-defragmentation.md.");
+    let remedy = invocation.text(remedy + " See docs/etcd.md#find-what-fills-the-database.");
     [("Mostly", vec![cause]), ("To shrink", vec![remedy])]
 }
 

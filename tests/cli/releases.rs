@@ -289,7 +289,7 @@ fn custom_build_replaces_the_official_one_of_the_same_version() {
     for binary in ["etcd", "etcdctl", "etcdutl"] {
         fs::write(path(&workspace, &format!("bin/{binary}")), format!("custom {binary}")).unwrap();
     }
-    let page = include_str!("../../docs/etcd-releases.md");
+    let page = include_str!("../../docs/software.md");
     let section = page.split_once("## Install a custom build").unwrap().1;
     let commands = section.split_once("```sh").unwrap().1.split_once("```").unwrap().0;
     let mut shell = Command::new("sh");

@@ -133,7 +133,7 @@ fn patroni_keeps_its_leader_through_a_rolling_upgrade() {
     wait_for(&workspace, "leader", "node2");
 }
 
-/// Follows "Connect a client of the JSON gateway" in `docs/authentication.md`.
+/// Follows "Connect a client of the JSON gateway" in `docs/connect-clients.md`.
 #[test]
 #[ignore = "needs the lab"]
 fn patroni_authenticates_with_a_password() {

@@ -164,7 +164,7 @@ fn removal_respects_the_budget_and_leaves_no_pod(cluster: &ServingCluster) {
     cluster.workspace.run(&APPLY).expect_exit(0);
 }
 
-/// Follows "Switch from packages" in `docs/kubernetes-releases.md`, and returns to them.
+/// Follows "Switch from packages" in `docs/software.md`, and returns to them.
 fn nodes_move_from_packages_to_a_release(cluster: &ServingCluster) {
     const RUNNING: &str = "readlink /proc/$(systemctl show -p MainPID --value kubelet)/exe";
     const PUBLISH: &str = r#"mkdir -p "$1/v$2/bin/linux/$(dpkg --print-architecture)" && cd "$_"

@@ -92,7 +92,7 @@ impl Drop for Etcd {
 
 /// Returns the documented loop that writes exported keys back.
 fn documented_loop() -> String {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/recover-deleted-data.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/backup-and-restore.md");
     let page = fs::read_to_string(page).unwrap();
     page.split("```")
         .find_map(|block| block.strip_prefix("sh\nwhile"))

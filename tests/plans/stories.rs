@@ -18,13 +18,11 @@ use crate::golden;
 use crate::readme_cluster::*;
 use crate::running::{NOW, SimulatedCluster};
 
-const PAGES_WITH_SUMMARIES: [&str; 7] = [
+const PAGES_WITH_SUMMARIES: [&str; 5] = [
     "README.md",
-    "docs/encrypt-secrets.md",
     "docs/kubernetes.md",
+    "docs/machines.md",
     "docs/reconfigure-kubernetes.md",
-    "docs/reference/plans.md",
-    "docs/replace-kubernetes-nodes.md",
     "docs/upgrade-kubernetes.md",
 ];
 

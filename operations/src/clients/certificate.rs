@@ -214,6 +214,7 @@ fn gateway_warning(cluster: &ManagedCluster) -> Diagnostic {
         names.join(", ")
     );
     let help = "Make sure that no such user exists. If Quorate authenticates as one of them, give \
-                it a password instead: see docs/authentication.md.";
+                it a password instead: see \
+                docs/connect-clients.md#connect-a-client-of-the-json-gateway.";
     Diagnostic::warning("Certificate can act as a member's user", detail).help(help)
 }

@@ -1,4 +1,5 @@
-//! The list of checks. `status`, plans and the table in `docs/monitoring.md` all come from it.
+//! The list of checks. `status`, plans and the table in `docs/reference/findings.md` all come from
+//! it.
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
@@ -103,8 +104,8 @@ pub const CHECKS: &[Check] = &[
         name: "permissions_missing",
         severity: Failure,
         in_plan: true,
-        meaning: "[Authentication](authentication.md) is enabled, and Quorate lacks the role \
-                  `root`.",
+        meaning: "[Authentication](connect-clients.md#use-etcds-authentication) is enabled, and \
+                  Quorate lacks the role `root`.",
         run: cluster::permissions_missing,
     },
     Check {
@@ -124,15 +125,15 @@ pub const CHECKS: &[Check] = &[
         severity: Failure,
         in_plan: true,
         meaning: "The [`NOSPACE` \
-                  alarm](compaction-and-defragmentation.md#clear-the-nospace-alarm) is active.",
+                  alarm](etcd.md#clear-the-nospace-alarm) is active.",
         run: |view| cluster::alarm(view, Alarm::NoSpace),
     },
     Check {
         name: "inconsistent_data",
         severity: Failure,
         in_plan: true,
-        meaning: "The data is [inconsistent](#check-for-data-corruption), or the `CORRUPT` alarm \
-                  is active.",
+        meaning: "The data is [inconsistent](monitoring.md#check-for-data-corruption), or the \
+                  `CORRUPT` alarm is active.",
         run: |view| {
             let mismatches = view.hashes.iter().filter_map(Hashes::mismatch);
             mismatches.chain(cluster::alarm(view, Alarm::Corrupt)).collect()
@@ -231,7 +232,7 @@ pub const CHECKS: &[Check] = &[
         name: "kubernetes_certificate_expired",
         severity: Failure,
         in_plan: true,
-        meaning: "A [certificate or kubeconfig](kubernetes-health.md#check-the-nodes) of a \
+        meaning: "A [certificate or kubeconfig](monitoring.md#check-cluster-health) of a \
                   Kubernetes node has expired.",
         run: kubernetes::expired,
     },
@@ -239,7 +240,7 @@ pub const CHECKS: &[Check] = &[
         name: "kubernetes_down",
         severity: Failure,
         in_plan: true,
-        meaning: "Kubernetes [does not work](kubernetes-health.md#what-healthy-means): it lacks a \
+        meaning: "Kubernetes [does not work](reference/findings.md#what-healthy-means): it lacks a \
                   ready API server, its endpoint, its controllers, its scheduler or a ready node.",
         run: node_checks::down,
     },
@@ -295,7 +296,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "A member runs, but [could not start \
-                  again](apply-safety.md#a-member-that-could-not-start-again-is-not-stopped).",
+                  again](reference/safety.md#a-member-that-could-not-start-again-is-not-stopped).",
         run: start_checks::member_cannot_restart,
     },
     Check {
@@ -311,7 +312,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: true,
         meaning: "The cluster that serves has an ID that the state does not record. See [keep the \
-                  data of another cluster](disaster-recovery.md#keep-the-data-of-another-cluster).",
+                  data of another cluster](reference/members.md#keep-the-data-of-another-cluster).",
         run: cluster::foreign_cluster,
     },
     Check {
@@ -333,7 +334,7 @@ pub const CHECKS: &[Check] = &[
         name: "downgrade_enabled",
         severity: Warning,
         in_plan: true,
-        meaning: "A [downgrade](upgrade.md#downgrade-etcd) is unfinished, so no member can join.",
+        meaning: "A [downgrade](etcd.md#downgrade-etcd) is unfinished, so no member can join.",
         run: cluster::downgrade_enabled,
     },
     Check {
@@ -392,15 +393,16 @@ pub const CHECKS: &[Check] = &[
         name: "nearly_full",
         severity: Warning,
         in_plan: false,
-        meaning: "The database has reached 80% of its [quota](compaction-and-defragmentation.md).",
+        meaning: "The database has reached 80% of its \
+                  [quota](etcd.md#compaction-and-defragmentation).",
         run: |view| view.each_scrape(|metrics| metrics.fullest()),
     },
     Check {
         name: "slow_disk",
         severity: Warning,
         in_plan: false,
-        meaning: "A member has high [disk latency](#disk-latency), which slows the cluster \
-                  whenever that member is the leader.",
+        meaning: "A member has high [disk latency](monitoring.md#disk-and-network-latency), which \
+                  slows the cluster whenever that member is the leader.",
         run: |view| view.each_scrape(|metrics| metrics.slow_disks()),
     },
     Check {
@@ -422,7 +424,8 @@ pub const CHECKS: &[Check] = &[
         name: "high_peer_latency",
         severity: Warning,
         in_plan: false,
-        meaning: "[Peer latency](#tune-for-high-network-latency) exceeds the heartbeat interval.",
+        meaning: "[Peer latency](monitoring.md#disk-and-network-latency) exceeds the heartbeat \
+                  interval.",
         run: |view| view.each_scrape(|metrics| metrics.high_latency()),
     },
     Check {
@@ -436,7 +439,8 @@ pub const CHECKS: &[Check] = &[
         name: "unsafe_release",
         severity: Warning,
         in_plan: false,
-        meaning: "The etcd release has a known data corruption bug. [Upgrade](upgrade.md).",
+        meaning: "The etcd release has a known data corruption bug. \
+                  [Upgrade](etcd.md#upgrade-etcd).",
         run: |view| view.each_scrape(|metrics| metrics.unsafe_releases()),
     },
     Check {
@@ -468,7 +472,7 @@ pub const CHECKS: &[Check] = &[
         name: "kubernetes_certificate_expiring",
         severity: Warning,
         in_plan: true,
-        meaning: "A [certificate or kubeconfig](kubernetes-health.md#check-the-nodes) of a \
+        meaning: "A [certificate or kubeconfig](monitoring.md#check-cluster-health) of a \
                   Kubernetes node expires soon.",
         run: kubernetes::expiring,
     },
@@ -505,7 +509,8 @@ pub const CHECKS: &[Check] = &[
         name: "kubelet_cannot_run",
         severity: Warning,
         in_plan: false,
-        meaning: "The host of such a node has a [proven fault](kubernetes-health.md#find-out-why-a-node-is-not-ready).",
+        meaning: "The host of such a node has a [proven \
+                  fault](troubleshooting.md#find-out-why-a-node-is-not-ready).",
         run: node_checks::kubelet_cannot_run,
     },
     Check {
@@ -548,7 +553,8 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "A control plane component or a kubelet runs, but its host could not start it \
-                  again, or lacks an [encryption key](encrypt-secrets.md) that is in use.",
+                  again, or lacks an [encryption key](reconfigure-kubernetes.md#encrypt-secrets) \
+                  that is in use.",
         run: process_checks::cannot_restart,
     },
     Check {
@@ -571,7 +577,7 @@ pub const CHECKS: &[Check] = &[
         severity: Warning,
         in_plan: false,
         meaning: "The state lacks the current [keys of the control \
-                  plane](kubernetes-certificates.md#keep-the-keys-of-the-control-plane).",
+                  plane](reference/kubeadm.md#keep-the-keys-of-the-control-plane).",
         run: |view| {
             view.control_planes
                 .iter()
@@ -606,7 +612,7 @@ pub const CHECKS: &[Check] = &[
         name: "end_of_life",
         severity: Recommendation,
         in_plan: false,
-        meaning: "A member runs etcd 3.4 or older. [Upgrade](upgrade.md).",
+        meaning: "A member runs etcd 3.4 or older. [Upgrade](etcd.md#upgrade-etcd).",
         run: |view| recommendations::release(view, lint::end_of_life),
     },
     Check {
@@ -622,7 +628,7 @@ pub const CHECKS: &[Check] = &[
         severity: Recommendation,
         in_plan: false,
         meaning: "A node runs a containerd that gets no more fixes. \
-                  [Upgrade it](container-runtime.md#upgrade-the-runtime).",
+                  [Upgrade it](software.md#upgrade-the-runtime).",
         run: recommendations::runtime_end_of_life,
     },
     Check {
@@ -668,7 +674,7 @@ pub const CHECKS: &[Check] = &[
         severity: Recommendation,
         in_plan: false,
         meaning: "A systemd member has no \
-                  [auto-compaction](compaction-and-defragmentation.md#enable-auto-compaction), \
+                  [auto-compaction](etcd.md#enable-auto-compaction), \
                   no known API server uses it, and clients have compacted less than half of \
                   the history.",
         run: recommendations::no_compaction,

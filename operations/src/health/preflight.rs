@@ -295,7 +295,7 @@ fn unmanaged_binary(member: &Proposed<'_>, objects: &[Proposed<'_>]) -> Option<N
     }
     let help = "With `packages = []`, Quorate does not install etcd. Copy etcd, etcdctl and \
                 etcdutl to that directory from another member's host, or switch to \
-                `etcd_version`: see docs/etcd-releases.md.";
+                `etcd_version`: see docs/software.md#switch-from-a-package-or-unmanaged-binaries.";
     Some((Tools(binary), help.to_owned()))
 }
 

@@ -68,7 +68,7 @@ pub(super) fn runtime_end_of_life(view: &View<'_>) -> Vec<Problem> {
     let problem = |(release, names): (String, Vec<&str>)| {
         let detail = format!("These nodes have {release}: {}.", names.join(", "));
         let help = "Raise `containerd_version`. If you have installed the runtime, check that its \
-                    distribution still fixes it, or see docs/container-runtime.md.";
+                    distribution still fixes it, or see docs/software.md#upgrade-the-runtime.";
         Problem::new("containerd is out of support", detail, help)
     };
     nodes.into_iter().map(problem).collect()

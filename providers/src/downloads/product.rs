@@ -58,10 +58,10 @@ impl Product {
     /// Returns the page of the documentation on its releases.
     pub(super) fn documentation(self) -> &'static str {
         match self {
-            Product::Etcd => "docs/etcd-releases.md",
-            Product::Kubernetes => "docs/kubernetes-releases.md",
+            Product::Etcd => "docs/software.md#install-etcd",
+            Product::Kubernetes => "docs/software.md#install-kubernetes",
             Product::Containerd | Product::Runc | Product::CniPlugins => {
-                "docs/container-runtime.md"
+                "docs/software.md#install-the-container-runtime"
             }
         }
     }

@@ -88,7 +88,7 @@ pub(crate) fn outdated_runtime(facts: &Facts, kubelet: KubernetesVersion) -> Opt
     }
     Some(format!(
         "the host has containerd {version}, so kubelet {kubelet} will not start: install \
-         {major}.{minor} or later, or see docs/container-runtime.md#hand-a-runtime-over-to-quorate"
+         {major}.{minor} or later, or see docs/software.md#hand-a-runtime-over-to-quorate"
     ))
 }
 

@@ -60,7 +60,7 @@ impl Preparation {
     /// Adds the releases of the runtime to the lock file.
     pub fn lock_releases(&self, context: &Context) -> Result<(), Diagnostic> {
         let help = "Check the network and HTTPS_PROXY, or pass -runtime-mirror with a URL or \
-                    directory in the layout of github.com: see docs/container-runtime.md.";
+                    directory in the layout of github.com: see docs/software.md#use-a-mirror.";
         for &product in self.products() {
             let mirror = self.mirror.as_deref();
             let version = ConfiguredVersion::new(product, product.default_version(), mirror)?;
@@ -85,7 +85,7 @@ impl Preparation {
     pub fn warning(&self) -> Option<Diagnostic> {
         self.proxy.as_ref().filter(|proxy| proxy.has_login)?;
         let detail = format!("The proxy of the machines has a login. {CONFIGURATION} omits it.");
-        let help = "Add it to `proxy` from a sensitive variable: see docs/container-runtime.md, \
+        let help = "Add it to `proxy` from a sensitive variable: see docs/software.md, \
                     \"Work behind a proxy\".";
         Some(Diagnostic::warning("Proxy needs a password", detail).help(help))
     }

@@ -55,7 +55,8 @@ impl ManualSteps {
             && old.first().is_some_and(|previous| previous != first)
         {
             self.after.push(format!(
-                "You, afterward: rewrite all Secrets, so that they use {first} (docs/encrypt-secrets.md)"
+                "You, afterward: rewrite all Secrets to use {first} \
+                 (docs/reconfigure-kubernetes.md)"
             ));
         } else if new.iter().any(|key| key != "identity" && !old.contains(key)) {
             let step = "You, afterward: back up the state, which has the new encryption key";

@@ -55,7 +55,7 @@ def renew(cluster: KubernetesCluster, rng: Random) -> Intent:
 
 
 def rotate_key(cluster: KubernetesCluster, rng: Random) -> str:
-    """Takes the next of the three steps of docs/encrypt-secrets.md."""
+    """Takes the next of the three steps of docs/reconfigure-kubernetes.md#rotate-the-key."""
     configuration = cluster.configuration
     encrypting, *others = configuration.encryption_keys
     if not others:

@@ -50,7 +50,7 @@ class KubernetesTrial(Trial):
         # docs/upgrade-kubernetes.md: repairs come first, and the next apply continues the upgrade.
         if self._record.operation == "upgrade" and self._record.faults:
             return False
-        # docs/replace-kubernetes-nodes.md: a restore rolls back kubeadm's ConfigMaps.
+        # docs/reference/members.md: a restore rolls back kubeadm's ConfigMaps.
         if self._runs[-1].command == "restore" and self._restores_other_configuration():
             return False
         return super()._last_run_promised_empty_plan()

@@ -45,7 +45,7 @@ fn issue(reader: &Reader, file: &str, user: &str) {
 fn colleague_comes_and_goes(cluster: &mut SharedCluster) {
     let reader = &mut cluster.reader;
     reader.run("rm -f ~/bob.conf");
-    let granted = reader.follow("kubernetes-certificates.md#give-a-colleague-access");
+    let granted = reader.follow("access.md#give-a-colleague-access");
     println!("{granted}");
     assert_contains(&granted, "+ bob gets the ClusterRole view");
     issue(reader, ".kube/config", "ada");
@@ -59,7 +59,7 @@ fn colleague_comes_and_goes(cluster: &mut SharedCluster) {
         r#"kubectl patch clusterrolebinding quorate:user:bob \
              -p '{"metadata": {"finalizers": ["example.org/stay"]}}'"#,
     );
-    let revoked = reader.follow_and_apply("kubernetes-certificates.md#take-access-away");
+    let revoked = reader.follow_and_apply("access.md#take-access-away");
     println!("{revoked}");
     assert_contains(&revoked, "- All existing kubeconfigs of bob stop working");
     assert_forbidden(reader, "bob.conf");
@@ -105,7 +105,7 @@ fn revocations_survive_a_restore(cluster: &mut SharedCluster) {
     reader.run("rm -f ~/access.db; quorate snapshot save ~/access.db");
 
     declare(reader, "");
-    println!("{}", reader.follow("kubernetes-certificates.md#revoke-a-leaked-kubeconfig"));
+    println!("{}", reader.follow("access.md#revoke-a-leaked-kubeconfig"));
     declare(reader, r#"eve = "view""#);
     issue(reader, "eve.conf", "eve");
     let assert_access = || {

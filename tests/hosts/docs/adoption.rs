@@ -25,7 +25,7 @@ fn package_cluster_is_adopted_managed_and_released() {
     reader.continue_in_fresh_clone();
     reader.assert_converged(&ADOPTED);
     reader.follow_and_apply("adopt.md#let-quorate-manage-the-member-configuration");
-    reader.follow_and_apply("etcd-releases.md#switch-from-a-package-or-unmanaged-binaries");
+    reader.follow_and_apply("software.md#switch-from-a-package-or-unmanaged-binaries");
     let kept =
         "p=$(pidof etcd); echo $(ps -o ni= $p; ionice -p $p; grep -ao 900MiB /proc/$p/environ)";
     assert_eq!(on_each(kept), ["5 idle 900MiB"; 3]);
@@ -33,6 +33,6 @@ fn package_cluster_is_adopted_managed_and_released() {
     reader.assert_converged(&ADOPTED);
 
     let before = invocations();
-    reader.follow("adopt.md#stop-managing-a-cluster");
+    reader.follow("destroy.md#stop-managing-without-a-plan");
     assert_eq!((reader.run("quorate state list").trim(), invocations()), ("", before));
 }

@@ -86,11 +86,11 @@ fn cluster_is_rebuilt_from_a_bucket() {
 fn upgrade_is_rolled_back_with_a_snapshot() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
     reader.follow("backup-and-restore.md#take-a-snapshot-now");
-    (0..2).for_each(|_| drop(reader.step("upgrade.md#upgrade-etcd")));
+    (0..2).for_each(|_| drop(reader.step("etcd.md#upgrade-etcd")));
     let refused = reader.run_expecting("quorate restore ~/etcd.db", 1);
     assert_contains(&refused, "etcd_version = \"3.6.17\"");
-    reader.follow("upgrade.md#upgrade-etcd");
-    let output = reader.follow("upgrade.md#roll-back-an-upgrade-with-a-snapshot");
+    reader.follow("etcd.md#upgrade-etcd");
+    let output = reader.follow("etcd.md#roll-back-an-upgrade-with-a-snapshot");
     assert_contains(&output, "This rolls etcd back from 3.7.4 to 3.6.17.");
     assert_version(&reader, "3.6.17");
     reader.assert_converged(&THREE);

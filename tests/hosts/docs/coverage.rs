@@ -8,31 +8,26 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 24] = [
+const COVERED: [&str; 19] = [
+    "access.md",
     "adopt-kubernetes.md",
     "adopt.md",
     "backup-and-restore.md",
     "certificates.md",
     "compromised-worker.md",
     "connect-clients.md",
+    "destroy.md",
     "disaster-recovery.md",
-    "encrypt-secrets.md",
-    "etcd-releases.md",
-    "external-ca.md",
-    "host-inventories.md",
-    "kubernetes-certificates.md",
-    "kubernetes-health.md",
-    "kubernetes.md",
     "etcd.md",
+    "kubernetes.md",
+    "machines.md",
+    "monitoring.md",
     "reconfigure-kubernetes.md",
-    "recover-deleted-data.md",
-    "repair-before-adoption.md",
-    "replace-kubernetes-nodes.md",
+    "reference/hosts.md",
     "restart-and-reboot.md",
-    "scale-and-replace-members.md",
     "self-managed-kubernetes.md",
+    "software.md",
     "upgrade-kubernetes.md",
-    "upgrade.md",
 ];
 
 const CLUSTER: &str = r#"module "etcd" {
@@ -82,17 +77,26 @@ fn a_procedure_follows_every_section_with_code() {
 #[test]
 fn hcl_that_no_procedure_applies_is_valid() {
     let guides = files_in("docs").into_iter().filter(|name| name.ends_with(".md"));
-    let readmes = ["modules/etcd-systemd/", "modules/etcd-static-pod/"];
+    let reference = ["certificates", "hosts", "kubeadm", "members"];
+    let reference = reference.map(|name| format!("reference/{name}.md"));
+    let readmes = ["etcd-systemd", "etcd-static-pod"];
+    let readmes = readmes.map(|module| format!("../modules/{module}/README.md"));
     let mut errors = String::new();
-    for page in guides.chain(readmes.map(|directory| format!("../{directory}README.md"))) {
+    for page in guides.chain(reference).chain(readmes) {
         let has_pods = page.contains("kubernetes") || page.contains("static-pod");
         let mut blocks = page::blocks(&page);
-        blocks.retain(|block| !block.is_run || has_pods || !COVERED.contains(&&*page));
+        if !has_pods && COVERED.contains(&&*page) {
+            blocks.retain(|block| !block.is_run || edits_kubernetes(block));
+        }
         for chapter in blocks.chunk_by(|one, next| one.chapter == next.chapter) {
             errors += &validate(if has_pods { "etcd-static-pod" } else { "etcd-systemd" }, chapter);
         }
     }
     assert!(errors.is_empty(), "{errors}");
+}
+
+fn edits_kubernetes(block: &Block) -> bool {
+    matches!(&block.action, Action::Edit { module } if module != "etcd")
 }
 
 /// Applies the fragments in turn, and returns the errors of the first that is invalid.

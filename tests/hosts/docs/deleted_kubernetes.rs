@@ -158,7 +158,7 @@ fn recover_namespace(reader: &mut Reader) {
     let mut before = other_revisions(reader);
     let probe = lab::begin(NODE, PROBE);
 
-    let section = "recover-deleted-data.md#recover-a-deleted-namespace";
+    let section = "backup-and-restore.md#recover-a-deleted-namespace";
     let diff = reader.step(section);
     println!("{diff}");
     for text in ["- /registry/secrets/shop/db", "+ /registry/services/specs/default/later"] {
@@ -199,7 +199,7 @@ fn recover_namespace(reader: &mut Reader) {
 fn recover_secret_with_captured_key(reader: &mut Reader) {
     lab::on(NODE, &format!("sed -i s/key1/key2/g {ENCRYPTION_FILE}"));
     reader.run("kubectl -n shop delete secret db");
-    reader.follow("recover-deleted-data.md#recover-one-kind-or-object");
+    reader.follow("backup-and-restore.md#recover-one-kind-or-object");
     assert_contains(&reader.run("kubectl -n shop get secret db -o yaml"), "aGlkZGVu");
     lab::on(NODE, &format!("sed -i s/key2/key1/g {ENCRYPTION_FILE}"));
 
@@ -253,7 +253,7 @@ fn deleted_namespace_returns_from_a_bucket_while_the_api_serves() {
     judge::keeps_serving(|| recover_secret_with_captured_key(&mut reader));
 
     reader.run("quorate etcdctl put /app/kept new; quorate etcdctl del '/app/lost key'");
-    reader.follow("recover-deleted-data.md#recover-other-keys");
+    reader.follow("backup-and-restore.md#recover-other-keys");
     assert_eq!(reader.value("/app/kept"), "new");
     assert_eq!(reader.value("'/app/lost key'"), "a \"value\"");
 

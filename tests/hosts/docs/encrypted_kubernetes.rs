@@ -1,4 +1,4 @@
-//! The procedures of `encrypt-secrets.md`, on the README's cluster.
+//! The procedures that encrypt Secrets, on the README's cluster.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use super::reader::assert_contains;
 use super::shared_cluster::{Layout, SharedCluster};
 use crate::{judge, lab};
 
-const ROTATE: &str = "encrypt-secrets.md#rotate-the-key";
+const ROTATE: &str = "reconfigure-kubernetes.md#rotate-the-key";
 const FILE: &str = "/etc/kubernetes/encryption/config.yaml";
 
 fn declare(cluster: &SharedCluster, keys: &[&str]) {
@@ -107,7 +107,7 @@ fn turn_off(cluster: &mut SharedCluster) {
 }
 
 fn turn_on(cluster: &mut SharedCluster) {
-    judge::keeps_serving(|| cluster.reader.follow("encrypt-secrets.md#turn-encryption-on"));
+    judge::keeps_serving(|| cluster.reader.follow("reconfigure-kubernetes.md#turn-encryption-on"));
     assert_stored_with(cluster, &["key1"]);
 }
 

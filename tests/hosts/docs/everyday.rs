@@ -36,7 +36,7 @@ fn cluster_is_created_configured_used_and_deleted() {
     read_hosts_from_inventories(&mut reader);
     reader.assert_converged(&THREE);
 
-    reader.follow("etcd.md#delete-the-cluster");
+    reader.follow("destroy.md#destroy-a-cluster");
     let remains = "ls -d /var/lib/etcd/member /etc/etcd/*.key /opt/etcd* 2>/dev/null
                    grep -sx etcd /proc/[0-9]*/comm || true";
     assert_eq!(on_each(remains), ["", "", ""]);
@@ -65,8 +65,8 @@ fn connect_clients(reader: &mut Reader) {
 fn read_hosts_from_inventories(reader: &mut Reader) {
     let before = invocations();
     for (section, port) in [
-        ("host-inventories.md#read-terraform-outputs", "null"),
-        ("host-inventories.md#read-an-ansible-inventory", "22"),
+        ("reference/hosts.md#read-terraform-outputs", "null"),
+        ("reference/hosts.md#read-an-ansible-inventory", "22"),
     ] {
         reader.follow_and_apply(section);
         let members = r#".objects | with_entries(select(.key | contains("etcd_service")))"#;
@@ -88,15 +88,15 @@ fn cluster_gets_new_certificates_and_versions_and_is_restarted() {
 }
 
 fn upgrade_and_downgrade(reader: &mut Reader) {
-    reader.follow("upgrade.md#upgrade-etcd");
+    reader.follow("etcd.md#upgrade-etcd");
     assert_version(reader, "3.7.4");
     reader.assert_converged(&THREE);
-    reader.follow_and_apply("upgrade.md#downgrade-etcd");
+    reader.follow_and_apply("etcd.md#downgrade-etcd");
     assert_version(reader, "3.6.17");
     let build =
         format!("mkdir bin; cp {}/3.6.17/etcd* bin; echo custom >> bin/etcd", lab::env("LAB_ETCD"));
     reader.run(&build);
-    reader.follow("etcd-releases.md#install-a-custom-build");
+    reader.follow("software.md#install-a-custom-build");
     let running = "tail -c 7 /proc/$(systemctl show etcd --property=MainPID --value)/exe";
     assert_eq!(on_each(running), ["custom"; 3]);
 }
@@ -116,18 +116,18 @@ fn restart_and_reboot(reader: &mut Reader) {
 #[ignore = "needs the lab"]
 fn members_are_added_removed_replaced_and_rebuilt() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS);
-    reader.follow_and_apply("scale-and-replace-members.md#add-a-member-scale-up");
+    reader.follow_and_apply("etcd.md#add-a-member-scale-up");
     reader.assert_converged(&["infra0", "infra1", "infra2", "infra3", "infra4"]);
-    reader.follow_and_apply("scale-and-replace-members.md#remove-a-member-scale-down");
+    reader.follow_and_apply("etcd.md#remove-a-member-scale-down");
     reader.assert_converged(&THREE);
     lab::on("h4", "ls -d /var/lib/etcd/member-*");
 
     lab::lab(&["off", "h2"]);
-    reader.follow_and_apply("scale-and-replace-members.md#replace-a-failed-member");
+    reader.follow_and_apply("etcd.md#replace-a-failed-member");
     reader.assert_converged(&["infra0", "infra2", "infra3"]);
     let id = |reader: &Reader| reader.run("quorate etcdctl member list | grep infra0");
     let before = id(&reader);
-    reader.follow("scale-and-replace-members.md#rebuild-a-member");
+    reader.follow("etcd.md#rebuild-a-member");
     assert_ne!(id(&reader), before);
     reader.assert_converged(&["infra0", "infra2", "infra3"]);
 }

@@ -65,10 +65,10 @@ fn assert_no_ca_key(reader: &Reader) {
 fn cluster_moves_to_vault_is_operated_with_it_and_moves_back() {
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..4]);
     let _server = VaultServer::start(&reader);
-    reader.follow("reference/sealing.md#keep-the-identity-in-vault");
+    reader.follow("reference/state.md#keep-the-identity-in-vault");
     reader.run("rm ~/.config/quorate/identity.txt");
-    reader.follow("external-ca.md#create-a-ca-in-vault");
-    reader.follow("external-ca.md#declare-the-sign-command");
+    reader.follow("certificates.md#create-a-ca-in-vault");
+    reader.follow("certificates.md#declare-the-sign-command");
     move_to_vault(&mut reader);
     renew(&mut reader);
     replace_a_member(&mut reader);
@@ -77,13 +77,13 @@ fn cluster_moves_to_vault_is_operated_with_it_and_moves_back() {
 
     // The way back does not need the signer.
     reader.run(&format!("export {VAULT_DOWN}"));
-    reader.follow("external-ca.md#move-back-to-a-ca-in-the-state");
+    reader.follow("certificates.md#move-back-to-a-ca-in-the-state");
     assert_contains(&certificate("h4"), "etcd-ca-2027");
     reader.assert_converged(&REPLACED);
 }
 
 fn move_to_vault(reader: &mut Reader) {
-    let section = "external-ca.md#move-a-cluster-to-the-signer";
+    let section = "certificates.md#move-a-cluster-to-the-signer";
     for (trusted, issuer) in [("2", "etcd-ca"), ("2", "vault-ca"), ("1", "vault-ca")] {
         reader.step(section);
         under_load(|| reader.step(section));
@@ -112,7 +112,7 @@ fn renew(reader: &mut Reader) {
     assert_contains(&refused, "Sign command failed");
     assert_eq!(["h1", "h2"].map(certificate), before);
 
-    under_load(|| reader.follow("external-ca.md#renew-and-issue-certificates"));
+    under_load(|| reader.follow("certificates.md#renew-and-issue-certificates"));
     let listed = reader.run("quorate cert list").to_uppercase();
     for (host, before) in ["h1", "h2"].into_iter().zip(before) {
         let after = certificate(host);
@@ -129,7 +129,7 @@ fn replace_a_member(reader: &mut Reader) {
     assert_contains(&reader.run(get), "written");
 
     lab::lab(&["off", "h2"]);
-    reader.follow("scale-and-replace-members.md#replace-a-failed-member");
+    reader.follow("etcd.md#replace-a-failed-member");
     reader.run_expecting(&format!("{VAULT_DOWN} quorate apply"), 3);
     assert_contains(&reader.run("quorate etcdctl -member=infra0 member list"), "infra1");
     reader.run("quorate apply");

@@ -20,7 +20,7 @@ fn status_with(reader: &Reader, address: &str, text: &str) -> String {
 
 fn assert_diagnosed(reader: &Reader, address: &str, cause: &str) {
     let output = status_with(reader, address, cause);
-    assert_contains(&output, "docs/repair-before-adoption.md");
+    assert_contains(&output, "docs/adopt.md#repair-a-cluster-before-you-adopt-it");
     for command in ["quorate plan", "quorate apply", "quorate restore"] {
         assert!(!output.contains(command), "{command} needs a configuration");
     }
@@ -54,18 +54,18 @@ fn broken_cluster_is_repaired_by_hand_and_adopted() {
     lab::on("h2", "systemctl start --no-block etcd");
     assert_diagnosed(&reader, MEMBERS[0], "To check etcd2, run: quorate status ops@");
     assert_diagnosed(&reader, MEMBERS[1], "Certificates have expired");
-    reader.follow("repair-before-adoption.md#repair-a-cluster-before-you-adopt-it");
-    reader.follow("repair-before-adoption.md#renew-expired-certificates-by-hand");
+    reader.follow("adopt.md#repair-a-cluster-before-you-adopt-it");
+    reader.follow("adopt.md#renew-expired-certificates-by-hand");
     assert_adoptable(&mut reader, &["etcd1", "etcd2", "etcd3"]);
 
     lab::lab(&["off", "h3"]);
     assert_diagnosed(&reader, MEMBERS[0], "2 of 3 voting members healthy");
-    reader.follow("repair-before-adoption.md#remove-a-member-by-hand");
+    reader.follow("adopt.md#remove-a-member-by-hand");
     assert_adoptable(&mut reader, &["etcd1", "etcd2"]);
 
     lab::lab(&["off", "h2"]);
     assert_diagnosed(&reader, MEMBERS[0], "To regain quorum, bring back 1 of: etcd2");
-    reader.follow("repair-before-adoption.md#restart-from-one-survivor");
+    reader.follow("adopt.md#restart-from-one-survivor");
     lab::on("h1", "! grep -a FORCE_NEW /etc/default/etcd /proc/$(pidof etcd)/environ");
     assert_adoptable(&mut reader, &["etcd1"]);
     // Debian's etcd 3.4 cannot bump the revision.

@@ -192,7 +192,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     reader.follow("connect-clients.md#connect-an-application-in-kubernetes");
     // On a busy machine, a node can miss the 5 seconds that `status` gives it.
     reader.run("export QUORATE_TIMEOUT_SCALE=10");
-    let checked = reader.follow("kubernetes-health.md#check-the-nodes");
+    let checked = reader.follow("monitoring.md#check-cluster-health");
     reader.run("export QUORATE_TIMEOUT_SCALE=3");
     println!("{checked}");
     assert_contains(&checked, "2 of 2 API servers ready");
@@ -206,7 +206,7 @@ fn kubernetes_is_created_and_loses_its_first_node() {
     lab::lab(&["off", "h4"]);
     drop(balancer);
     let _balancer = Balancer::before(&["h5", "h7"]);
-    reader.follow("replace-kubernetes-nodes.md#replace-a-control-plane-node");
+    reader.follow("machines.md#replace-a-control-plane-node");
     lab::on("h7", "sysctl -qw net.ipv4.ip_forward=0");
     let refused = reader.run_expecting("quorate plan", 1);
     assert_contains(&refused, "it lacks kubectl");
@@ -267,7 +267,7 @@ fn operator_runs_kubeadm_and_recovers_from_exported_keys() {
     reader.assert_converged(&THREE);
 
     reader.reinstall(&["h4"]);
-    reader.follow("kubernetes-certificates.md#export-the-keys");
+    reader.follow("self-managed-kubernetes.md#export-the-keys");
     // As the page says, the add-ons return from etcd.
     init("--config /etc/kubernetes/pki/kubeadm.yaml --skip-phases=addon");
     lab::on(

@@ -19,7 +19,7 @@ pub enum Action {
 /// A code block that asks the reader to do something.
 #[derive(Clone, Debug)]
 pub struct Block {
-    /// The link to the block's section, such as `upgrade.md#upgrade-etcd`.
+    /// The link to the block's section, such as `etcd.md#upgrade-etcd`.
     pub section: String,
     /// The link to the enclosing second-level section.
     pub chapter: String,
@@ -96,9 +96,9 @@ fn anchor(heading: &str) -> String {
 fn blocks_have_their_section_action_and_text() {
     let markdown = "## Do it\n### 1. First (step)\n1. Run:\n   ```sh host=h status=3\n   # comment\n   \
                     ```\n```text\noutput\n```\n## Next\n```hcl no_run\n  a = 1\n```\n";
-    let [run, edit] = &parse("upgrade.md", markdown)[..] else { panic!("expected two blocks") };
-    assert_eq!([&run.section, &run.chapter], ["upgrade.md#1-first-step", "upgrade.md#do-it"]);
-    assert_eq!([&run.place, &run.text], ["docs/upgrade.md:4", "# comment\n"]);
+    let [run, edit] = &parse("etcd.md", markdown)[..] else { panic!("expected two blocks") };
+    assert_eq!([&run.section, &run.chapter], ["etcd.md#1-first-step", "etcd.md#do-it"]);
+    assert_eq!([&run.place, &run.text], ["docs/etcd.md:4", "# comment\n"]);
     assert_eq!(run.action, Action::Run { host: Some("h".to_owned()), status: 3 });
-    assert_eq!((&*edit.section, run.is_run, edit.is_run), ("upgrade.md#next", true, false));
+    assert_eq!((&*edit.section, run.is_run, edit.is_run), ("etcd.md#next", true, false));
 }

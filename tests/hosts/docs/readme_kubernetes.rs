@@ -57,7 +57,7 @@ fn upgrade_the_runtime(cluster: &mut SharedCluster) {
         assert_eq!(on_all("systemctl show -p MainPID containerd")[1..], others);
         assert_eq!(on_all("containerd --version | grep -c v2.3"), ["1\n"; 3]);
 
-        println!("{}", cluster.reader.follow("container-runtime.md#upgrade-the-runtime"));
+        println!("{}", cluster.reader.follow("software.md#upgrade-the-runtime"));
     });
     assert_eq!(on_all("ctr version | grep -c v2.4"), ["2\n"; 3]);
     assert_eq!(on_all("pidof kube-apiserver"), api_servers);

@@ -10,7 +10,7 @@ use crate::offline::assert_same_review;
 use crate::{judge, lab};
 
 const RECONFIGURE: &str = "reconfigure-kubernetes.md#put-the-settings-in-the-module";
-const RENEW: &str = "kubernetes-certificates.md#renew-the-certificates-of-kubernetes";
+const RENEW: &str = "access.md#renew-the-certificates-of-kubernetes";
 const NODES: [&str; 2] = ["h4", "h5"];
 const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 

@@ -61,7 +61,7 @@ fn lost_state_is_recovered() {
     let section = "disaster-recovery.md#recover-a-lost-state";
     let mut reader = Reader::after_quick_start(Hosts::Bare, &MEMBERS[..3]);
     let before = invocations();
-    reader.follow("reference/sealing.md#export-the-ca-key");
+    reader.follow("reference/state.md#export-the-ca-key");
     reader.run("rm ca.key");
     reader.follow("connect-clients.md#get-the-endpoints");
 

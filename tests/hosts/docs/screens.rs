@@ -72,12 +72,12 @@ impl Session {
 
     fn upgrade(&mut self) {
         self.lead_from_infra0();
-        self.step("upgrade.md#upgrade-etcd");
-        self.step("upgrade.md#upgrade-etcd");
+        self.step("etcd.md#upgrade-etcd");
+        self.step("etcd.md#upgrade-etcd");
         self.review_pull_request();
-        let apply = self.step("upgrade.md#upgrade-etcd");
+        let apply = self.step("etcd.md#upgrade-etcd");
         self.fits(&apply, 50, "Upgrade etcd from 3.6.17 to 3.7.4");
-        self.shows("upgrade.md", "upgrade", summary(&apply));
+        self.shows("etcd.md", "upgrade", summary(&apply));
         assert_contains(ending(&apply), "3 of 3 voting members healthy");
     }
 
@@ -86,7 +86,7 @@ impl Session {
         let plans = self.reader.run("quorate init && quorate plan -offline");
         let fields = summary(&plans).split("\n\n").next().unwrap();
         let cluster = fields.find("\netcd  ").unwrap();
-        self.shows("reference/offline-plans.md", "review", &fields[cluster + 1..]);
+        self.shows("reference/plans.md", "review", &fields[cluster + 1..]);
     }
 
     fn rotate_the_ca(&mut self) {
@@ -116,10 +116,10 @@ impl Session {
         let status = self.reader.run_expecting("quorate status 2>/dev/null | tee ~/status", 3);
         assert_contains(ending(&status), "2 of 3 voting members healthy");
         assert_eq!(self.reader.run("awk 'length > 100' ~/status").trim(), "");
-        self.follow("scale-and-replace-members.md#replace-a-failed-member");
+        self.follow("etcd.md#replace-a-failed-member");
         let apply = self.run("quorate apply");
         self.fits(&apply, 60, "Replace infra1");
-        self.shows("scale-and-replace-members.md", "replace", summary(&apply));
+        self.shows("etcd.md", "replace", summary(&apply));
         self.reader.run(r#"quorate state rm 'lost_host["10.77.0.12"]'"#);
 
         // The other kind of replacement: a new host at the same address.

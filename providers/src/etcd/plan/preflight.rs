@@ -56,7 +56,7 @@ fn missing_address(facts: &Facts, listens: &[SocketAddr]) -> Option<String> {
     let foreign = listens.iter().map(SocketAddr::ip).find(|ip| !can_bind(*ip))?;
     Some(format!(
         "{foreign} is not one of its addresses: it has {}. Declare one of those. If only SSH uses \
-         {foreign}, see docs/network-layouts.md, \"Cloud machines with two addresses\"",
+         {foreign}, see docs/reference/hosts.md, \"Cloud machines with two addresses\"",
         addresses.join(", ")
     ))
 }

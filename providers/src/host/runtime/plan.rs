@@ -80,7 +80,7 @@ fn not_reached(wanted: &Runtime) -> Diagnostic {
         *wanted.host, wanted.containerd.version, wanted.runc.version
     );
     let help = "Keep it up to date yourself, or let Quorate replace it: see \
-                docs/container-runtime.md, \"Hand a runtime over to Quorate\".";
+                docs/software.md, \"Hand a runtime over to Quorate\".";
     Diagnostic::warning("Runtime is not managed", detail).help(help)
 }
 

@@ -300,7 +300,8 @@ fn chain_without_key() -> Refusal {
 fn command_with_sealed_key() -> Refusal {
     let detail = "The key of this CA is in the state, so a sign command cannot take its place. \
                   Nothing was changed.";
-    let help = "Rotate to a new CA whose key only the signer has: see docs/external-ca.md.";
+    let help = "Rotate to a new CA whose key only the signer has: see \
+                docs/certificates.md#move-a-cluster-to-the-signer.";
     let diagnostic = Diagnostic::error("Cannot change a CA in place", detail);
     Refusal::of(Names::<Ca>::sign_command, diagnostic.help(help))
 }

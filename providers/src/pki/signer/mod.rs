@@ -262,7 +262,8 @@ fn command_failed(
         }
         _ => "Check that the signer is reachable, and that you are logged in to it.",
     };
-    let help = format!("{advice} To go on without it, see docs/external-ca.md.");
+    let help =
+        format!("{advice} To go on without it, see docs/certificates.md#if-the-signer-is-down.");
     Diagnostic::external("Sign command failed", detail).help(help)
 }
 

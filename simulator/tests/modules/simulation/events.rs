@@ -179,7 +179,7 @@ impl Run {
         self.edit_and_apply(rng).await?;
         self.log("etcdctl user grant-role");
         self.simulation.grant_root("kube-etcd-healthcheck-client");
-        // As docs/authentication.md asks, a member's user exists before the member does. All names
+        // As docs/connect-clients.md asks, a member's user exists before the member does. All names
         // have this prefix, including those that a refusal advises.
         self.simulation.grant_root_by_prefix("m");
         Ok(())

@@ -95,7 +95,7 @@ impl Run {
         self.recover(mishap, &previous).await
     }
 
-    /// Follows docs/encryption.md: a new first key, a rewrite of all Secrets, and the removal.
+    /// Rotates the key: a new first key, a rewrite of all Secrets, and the removal.
     async fn rotate_encryption_key(&mut self, rng: &mut Rng) -> Result<(), String> {
         let old = self.desired.encryption_keys[0].clone();
         let new = format!("{old}n");

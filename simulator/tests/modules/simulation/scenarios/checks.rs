@@ -44,11 +44,13 @@ fn disk(megabytes: u64, inodes: u64) -> Disk {
 /// `SNAPSHOTS=overwrite` regenerates the table.
 #[test]
 fn documentation_lists_every_check() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/monitoring.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/findings.md");
     let page = std::fs::read_to_string(path).unwrap();
     let rest = page.split_once("|---|---|---|---|\n").unwrap().1;
     let table = rest.split_once("\n\n").unwrap().0;
     let row = |Check { name, severity, in_plan, meaning, .. }: &Check| {
+        // The links in a meaning are relative to `docs`.
+        let meaning = meaning.replace("](", "](../").replace("](../reference/", "](");
         format!("| `{name}` | {severity:?} | {} | {meaning} |", if *in_plan { "yes" } else { "no" })
     };
     let expected = Vec::from_iter(CHECKS.iter().map(row)).join("\n");
