@@ -6,7 +6,7 @@
 locals {
   api_proxy_endpoint = "127.0.0.1:7445"
   endpoint           = var.control_plane_endpoint == null ? local.api_proxy_endpoint : var.control_plane_endpoint
-  api_proxy_nodes    = { for name, address in merge(var.nodes, var.workers) : name => address if local.endpoint == local.api_proxy_endpoint }
+  api_proxy_nodes    = { for name, address in local.addresses : name => address if local.endpoint == local.api_proxy_endpoint }
 
   api_servers      = sort(values(var.nodes))
   api_server_lines = join("", [for address in local.api_servers : "  server ${address} ${address}:6443\n"])

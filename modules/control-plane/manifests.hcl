@@ -5,7 +5,7 @@ resource "kubernetes_manifest" "this" {
   name     = each.key
   manifest = each.value
   nodes    = { for name in keys(var.nodes) : name => local.hosts[name] }
-  workers  = { for name in keys(var.workers) : name => local.hosts[name] }
+  workers  = { for name in keys(local.workers) : name => local.hosts[name] }
 
   depends_on = [kubeadm_cluster.this]
 }

@@ -6,8 +6,8 @@ locals {
   version           = var.emulated_version == null ? var.kubernetes_version : var.emulated_version
   emulating_version = var.emulated_version == null ? null : var.kubernetes_version
 
-  release_nodes   = local.version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(local.version, "v") }
-  emulating_nodes = local.emulating_version == null ? {} : { for name, address in merge(var.nodes, var.workers) : name => trimprefix(local.emulating_version, "v") }
+  release_nodes   = local.version == null ? {} : { for name, address in local.addresses : name => trimprefix(local.version, "v") }
+  emulating_nodes = local.emulating_version == null ? {} : { for name, address in local.addresses : name => trimprefix(local.emulating_version, "v") }
 
   staged_releases = merge(
     { for node, version in local.release_nodes : "${node}/${version}" => { node = node, version = version, role = "node" } },

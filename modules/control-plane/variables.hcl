@@ -49,7 +49,7 @@ variable "control_plane_endpoint" {
 variable "workers" {
   type        = map(string)
   default     = {}
-  description = "The worker nodes, as a map from node name to address."
+  description = "The worker nodes that are in no pool, as a map from node name to address."
 
   validation {
     condition     = !anytrue([for address in var.workers : strcontains(address, "@")])
@@ -81,7 +81,7 @@ variable "node_registration" {
   description = "The `taints` and `kubelet_flags` of all `nodes`, of all `workers`, or of one node by its name. With { nodes = { taints = [] } }, the control plane nodes take pods. Changed taints reach a running node. Changed flags are refused."
 
   validation {
-    condition     = try(length(setsubtract(keys(var.node_registration), concat(["nodes", "workers"], keys(var.nodes), keys(var.workers)))) == 0, false)
+    condition     = try(length(setsubtract(keys(var.node_registration), concat(["nodes", "workers"], keys(local.addresses)))) == 0, false)
     error_message = "Each key must be \"nodes\", \"workers\" or the name of a node: { nodes = { taints = [] } }."
   }
   validation {
@@ -102,8 +102,8 @@ variable "hosts" {
   description = "A map from node name to data.host. By default, each host is derived from the node's address and host_user."
 
   validation {
-    condition     = length(setsubtract(keys(var.hosts), keys(merge(var.nodes, var.workers)))) == 0
-    error_message = "Each name in hosts must be in nodes or workers."
+    condition     = length(setsubtract(keys(var.hosts), keys(local.addresses))) == 0
+    error_message = "Each name in hosts must be in nodes, in workers or in a pool."
   }
 }
 

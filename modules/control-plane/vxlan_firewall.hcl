@@ -19,11 +19,11 @@ locals {
   # Those of RFC 1918, and that of RFC 6598, which VPNs such as Tailscale use.
   private_networks = ["10.0.0.0/8", "100.64.0.0/10", "172.16.0.0/12", "192.168.0.0/16"]
 
-  not_private = [for name, address in merge(var.nodes, var.workers) : "${name} (${address})" if !anytrue([
+  not_private = [for name, address in local.addresses : "${name} (${address})" if !anytrue([
     for network in local.private_networks : try(cidrhost("${address}/${split("/", network)[1]}", 0) == cidrhost(network, 0), false)
   ])]
 
-  vxlan_nodes = { for name, address in merge(var.nodes, var.workers) : name => address if var.vxlan_firewall }
+  vxlan_nodes = { for name, address in local.addresses : name => address if var.vxlan_firewall }
   vxlan_table = "inet quorate-vxlan"
 }
 

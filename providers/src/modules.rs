@@ -43,6 +43,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
             "main.hcl",
             "manifests.hcl",
             "outputs.hcl",
+            "pools.hcl",
             "release.hcl",
             "users.hcl",
             "variables.hcl",

@@ -13,6 +13,7 @@ pub mod node_host;
 pub(crate) mod paths;
 pub mod pod_network;
 pub mod pod_ranges;
+pub mod pool;
 pub(crate) mod registration;
 pub mod user_name;
 pub(crate) mod version;

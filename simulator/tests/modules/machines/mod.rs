@@ -6,6 +6,7 @@ mod left_alone;
 mod lost_state;
 mod manifests;
 mod node_plans;
+mod pools;
 mod reboots;
 mod registration;
 mod removals;

@@ -41,6 +41,7 @@ use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
+use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
 use crate::{attrs, import_id, rules};
 
@@ -139,7 +140,13 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         "kubeadm_node",
         0,
         about,
-        [NodeAttrs::schema(), DeclaredAttrs::schema(), EmulationAttrs::schema()].concat(),
+        [
+            NodeAttrs::schema(),
+            DeclaredAttrs::schema(),
+            EmulationAttrs::schema(),
+            PoolAttrs::schema(),
+        ]
+        .concat(),
     )
 });
 

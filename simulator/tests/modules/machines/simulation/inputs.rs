@@ -15,7 +15,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 21] = [
+const CONTROL_PLANE: [Input; 22] = [
     [
         "etcd",
         "module.etcd",
@@ -24,6 +24,7 @@ const CONTROL_PLANE: [Input; 21] = [
     ["nodes", "local.machines", r#"merge(local.machines, { cp2 = "10.0.0.99" })"#],
     ["control_plane_endpoint", r#""10.0.0.100:6443""#, r#""10.0.0.101:6443""#],
     ["workers", r#"{ worker0 = "10.0.0.20" }"#, r#"{ worker0 = "10.0.0.29" }"#],
+    ["pools", "{}", r#"{ spare = { workers = {}, max_unavailable = "50%" } }"#],
     [
         "node_registration",
         "{ nodes = { taints = [] } }",

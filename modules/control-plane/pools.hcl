@@ -1,0 +1,56 @@
+# A pool is no resource. Its workers have the same objects as those in `workers`, under their own
+# names, so a move to another pool updates a worker and never replaces it.
+variable "pools" {
+  type        = any
+  default     = {}
+  nullable    = false
+  description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `taints`, `kubelet_flags`, `max_unavailable` and `drain_timeout`."
+
+  validation {
+    condition     = try(alltrue([for name in keys(var.pools) : alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null])]), false)
+    error_message = "Each pool needs `workers`, a map from node name to address: { web = { workers = { web0 = \"10.0.0.21\" } } }."
+  }
+  validation {
+    condition     = try(alltrue([for pool in var.pools : length(setsubtract(keys(pool), local.pool_fields)) == 0]), true)
+    error_message = "A pool can have only these fields: ${join(", ", local.pool_fields)}."
+  }
+  validation {
+    condition     = try(alltrue([for name in keys(var.pools) : can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", name))]), true)
+    error_message = "The name of a pool may contain only lowercase letters, digits and '-', and at most 63 of them."
+  }
+  validation {
+    condition     = try(length(merge(var.nodes, var.workers, [for pool in var.pools : pool.workers]...)) == length(flatten([keys(var.nodes), keys(var.workers), [for pool in var.pools : keys(pool.workers)]])), true)
+    error_message = "A node is listed twice. It can be in only one of `nodes`, `workers` and the pools. To move a worker, remove it from its previous place in the same change."
+  }
+  # `data "host"` and the nodes refuse these too, but their errors cannot point at this input.
+  validation {
+    condition     = try(!anytrue(flatten([for pool in var.pools : [for address in pool.workers : can(regex("@|^[^:]*:[^:]*$|^\\[|^([0-9]+[.])+0[0-9][0-9.]*$", address))]])), true)
+    error_message = "Write each address without a user, a port, brackets or leading zeros. The user belongs in `host_user`, and an SSH port in your SSH configuration."
+  }
+}
+
+locals {
+  pool_fields = ["workers", "taints", "kubelet_flags", "max_unavailable", "drain_timeout"]
+
+  workers   = merge(var.workers, [for pool in var.pools : { for name, address in pool.workers : name => tostring(address) }]...)
+  addresses = merge(var.nodes, local.workers)
+
+  # By node name: the name of its pool, and the fields that the pool sets.
+  pool_names    = merge([for name, pool in var.pools : { for worker in keys(pool.workers) : worker => name }]...)
+  pool_settings = { for name, pool in var.pools : name => { for field, value in pool : field => value if field != "workers" && value != null } }
+  pool          = { for name in keys(local.addresses) : name => try(local.pool_settings[local.pool_names[name]], {}) }
+}
+
+# What applies to each node: the entry of its role, its pool and its own entry. The last one wins.
+locals {
+  layers = { for name in keys(local.addresses) : name => [
+    try(var.node_registration[contains(keys(var.nodes), name) ? "nodes" : "workers"], {}),
+    local.pool[name],
+    try(var.node_registration[name], {}),
+  ] }
+
+  registration = { for name, layers in local.layers : name => {
+    taints        = lookup(merge(layers...), "taints", null)
+    kubelet_flags = lookup(merge(layers...), "kubelet_flags", null)
+  } }
+}
