@@ -43,7 +43,7 @@ pub enum Event {
         /// The import ID.
         id: Text,
     },
-    /// The change of an object started.
+    /// The change of an object started, or its next part.
     Started {
         /// The object.
         #[serde(rename = "address")]
@@ -110,6 +110,17 @@ pub enum Event {
         addr: InstanceAddr,
         /// The error.
         why: String,
+    },
+    /// A part of an object's change completed. The next part starts after other objects' turns.
+    PartFinished {
+        /// The object.
+        #[serde(rename = "address")]
+        addr: InstanceAddr,
+        /// What has completed, such as `Staging`.
+        what: &'static str,
+        /// The duration of the part.
+        #[serde(skip)]
+        took: Duration,
     },
     /// The change of an object completed and was recorded.
     Finished {

@@ -130,7 +130,7 @@ resource "host_file" "api_proxy_joined" {
   content   = local.api_server_lines
   overwrite = true
 
-  depends_on = [kubeadm_cluster.this, terraform_data.joined]
+  depends_on = [kubeadm_cluster.this, kubeadm_join.control_plane]
 }
 
 resource "host_file" "api_proxy_reload" {

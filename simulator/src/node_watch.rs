@@ -20,6 +20,8 @@ pub struct NodeReport {
     pub api_outages: Vec<String>,
     /// What no command may do, even if its plan says so.
     pub violations: Vec<String>,
+    /// The largest number of nodes that were disrupted at once.
+    pub most_disrupted: usize,
 }
 
 #[derive(Clone, Default)]
@@ -32,6 +34,8 @@ pub(super) struct NodeWatch {
     cordoned_before: Vec<String>,
     /// True if a snapshot was saved after the last finished upgrade.
     pub has_snapshot: bool,
+    /// The workers that may be disrupted together, and how many of them.
+    pool: (BTreeSet<String>, usize),
     report: NodeReport,
 }
 
@@ -90,6 +94,11 @@ impl Simulation {
         inner.node_watch.cordoned_before = inner.workload.cordoned();
     }
 
+    /// Lets up to `limit` of these workers be disrupted at once, until the watch ends.
+    pub fn watch_pool(&self, workers: BTreeSet<String>, limit: usize) {
+        self.inner().node_watch.pool = (workers, limit);
+    }
+
     /// Stops watching all nodes, and returns what has happened to them.
     pub fn end_node_watch(&self) -> NodeReport {
         let watch = &mut self.inner().node_watch;
@@ -121,11 +130,15 @@ impl Inner {
                 .violations
                 .push(format!("{host} was upgraded without a snapshot"));
         }
-        if let Some(other) = self.other_disrupted_node(host) {
-            let violation = format!("{host} was disrupted during the turn of {other}");
-            self.node_watch.report.violations.push(violation);
-        }
+        let mut disrupted = self.disrupted_nodes();
+        disrupted.insert(host.to_owned());
         let watch = &mut self.node_watch;
+        let (pool, limit) = &watch.pool;
+        let is_batch = disrupted.is_subset(pool) && disrupted.len() <= *limit;
+        if disrupted.len() > 1 && !is_batch {
+            watch.report.violations.push(format!("{disrupted:?} were disrupted at once"));
+        }
+        watch.report.most_disrupted = watch.report.most_disrupted.max(disrupted.len());
         if after.has_kubelet() {
             watch.unchecked.insert(host.to_owned());
             watch.programs.insert(host.to_owned(), after);
@@ -149,12 +162,12 @@ impl Inner {
     }
 
     /// A test that watches its nodes names their hosts after them.
-    fn other_disrupted_node(&self, host: &str) -> Option<String> {
+    fn disrupted_nodes(&self) -> BTreeSet<String> {
         let watch = &self.node_watch;
         let mut drained = self.workload.cordoned();
         drained.retain(|node| {
             watch.programs.contains_key(node) && !watch.cordoned_before.contains(node)
         });
-        watch.unchecked.iter().chain(&drained).find(|other| *other != host).cloned()
+        watch.unchecked.iter().chain(&drained).cloned().collect()
     }
 }

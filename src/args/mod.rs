@@ -18,6 +18,9 @@ use normalize::Flags;
 
 pub use variables::VariableArgs;
 
+/// The default of `-parallelism`, as in Terraform.
+pub const PARALLELISM: u16 = 10;
+
 /// Options shared by the commands that create a plan.
 #[derive(Clone, Debug, ClapArgs)]
 #[allow(clippy::duplicated_attributes, reason = "several arguments are switches")]
@@ -32,10 +35,10 @@ pub struct WorkArgs {
     /// Show every attribute and step, also of built-in modules.
     #[arg(long)]
     pub verbose: bool,
-    /// Limit the number of concurrent operations.
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u16).range(1..))]
+    /// Limit the number of concurrent operations [default: 10, or a pool's larger max_unavailable].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     #[arg(overrides_with = "parallelism")]
-    pub parallelism: u16,
+    pub parallelism: Option<u16>,
     /// Hold the state lock during the operation; "false" is dangerous if other runs can start.
     #[arg(long, default_value_t = true)]
     pub lock: bool,

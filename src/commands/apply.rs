@@ -18,7 +18,7 @@ use quorate_engine::scope::{Goal, PlanOptions};
 use quorate_engine::state::{LockedState, Status, Stored};
 
 use super::state::recover;
-use crate::args::WorkArgs;
+use crate::args::{PARALLELISM, WorkArgs};
 use crate::backend::audit;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
@@ -473,8 +473,10 @@ impl Work<'_> {
         &self,
         plan: Revalidated,
         locked: &mut LockedState,
-        parallelism: u16,
+        parallelism: Option<u16>,
     ) -> Outcome {
+        let widest_batch = u16::try_from(plan.widest_batch()).unwrap_or(u16::MAX);
+        let parallelism = parallelism.unwrap_or(PARALLELISM.max(widest_batch));
         let jobs = plan.plan().job_count();
         self.reporter.during(jobs, apply(self.services(parallelism), plan, locked)).await
     }

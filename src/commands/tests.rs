@@ -40,7 +40,7 @@ fn all_plan_flags_are_parsed() {
     let Command::Plan(plan) = args.command else { panic!("{args:?}") };
     let expected = [var("a=b"), file("v"), var("c=-1")];
     assert_eq!(plan.work.variables.given, expected, "variables keep their command-line order");
-    assert_eq!(plan.work.parallelism, 3);
+    assert_eq!(plan.work.parallelism, Some(3));
     assert_eq!(plan.work.locking.lock_timeout.as_secs(), 90);
     assert!(!plan.work.lock && !plan.work.input && plan.destroy && plan.detailed_exitcode);
 }
@@ -123,7 +123,7 @@ fn typed_arguments_override_environment_arguments() {
     assert_eq!(args.chdir, Some("version".into()));
     let Command::Plan(plan) = args.command else { panic!() };
     assert_eq!(plan.work.variables.given, [var("a=b c"), var("d=e")]);
-    assert_eq!(plan.work.parallelism, 2);
+    assert_eq!(plan.work.parallelism, Some(2));
     let (args, _) = parse::<Args>(typed("state list"), &environment).unwrap();
     let Command::State(StateCommand::List { addresses, id: None }) = args.command else { panic!() };
     assert_eq!(addresses, ["module.a"]);

@@ -125,6 +125,9 @@ fn log(event: &Event) {
         Event::HostWorking { host, activity } => debug!(%host, activity.what, "working"),
         Event::RollingBack { addr, .. } => warn!(address = %addr, "rolling back"),
         Event::Ailing { addr, .. } => warn!(address = %addr, "error while waiting"),
+        Event::PartFinished { addr, what, took } => {
+            info!(address = %addr, what, ms = millis(*took), "part done");
+        }
         Event::Finished { addr, action, took, .. } => {
             info!(address = %addr, ?action, ms = millis(*took), "done");
         }

@@ -18,6 +18,9 @@ pub fn sentence(event: &Event) -> String {
         Event::Working { addr, activity } => format!("{addr}: {}", activity.what),
         Event::HostWorking { host, activity } => format!("{host}: {}", activity.what),
         Event::RollingBack { addr, why } => format!("{addr}: Rolling back. {why}"),
+        Event::PartFinished { addr, what, took } => {
+            format!("{addr}: {what} complete after {}", seconds(*took))
+        }
         Event::Finished { addr, action, took } => {
             format!("{addr}: {} complete after {}", noun(*action), seconds(*took))
         }

@@ -82,10 +82,11 @@ fn signed_state_of_0_1_0_is_verified_and_its_key_is_decrypted() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn cluster_with_workers_of_0_1_0_is_planned_without_changes() {
+fn plan_of_the_cluster_with_workers_of_0_1_0_changes_no_host() {
     let directory = copied_with_local_state();
     let plan = offline_plan(directory.path());
-    assert!(plan.contains("No changes."), "{plan}");
+    assert!(plan.contains("terraform_data.joined: destroy"), "{plan}");
+    assert!(plan.contains("Plan: 0 to add, 0 to change, 1 to destroy."), "{plan}");
 }
 
 #[test]

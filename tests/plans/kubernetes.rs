@@ -8,7 +8,7 @@ use quorate_simulator::API_SERVER;
 use crate::golden;
 use crate::running::{NOW, SimulatedCluster};
 
-const HOSTS: [(&str, &str); 7] = [
+const HOSTS: [(&str, &str); 8] = [
     ("infra0", "10.0.0.6"),
     ("cp0", "10.0.1.1"),
     ("cp1", "10.0.1.2"),
@@ -16,6 +16,7 @@ const HOSTS: [(&str, &str); 7] = [
     ("w1", "10.0.1.4"),
     ("w2", "10.0.1.5"),
     ("infra1", "10.0.0.7"),
+    ("infra2", "10.0.0.8"),
 ];
 const SECOND_NODE: &str = r#", cp1 = "10.0.1.2""#;
 
@@ -178,26 +179,34 @@ fn with_second_member() -> String {
         .replace("{ infra0 = data", r#"{ infra1 = data.host.all["infra1"], infra0 = data"#)
 }
 
+/// The first member is then no longer a part of every quorum.
+fn with_three_members() -> String {
+    with_second_member()
+        .replace(r#"["infra0", "#, r#"["infra0", "infra2", "#)
+        .replace(r#"{ infra1 = "10"#, r#"{ infra2 = "10.0.0.8", infra1 = "10"#)
+        .replace("{ infra1 = data", r#"{ infra2 = data.host.all["infra2"], infra1 = data"#)
+}
+
 #[tokio::test(start_paused = true)]
-async fn stopped_api_server_is_no_spare_for_new_etcd_endpoints() {
+async fn stopped_api_server_is_no_spare_for_urgent_etcd_endpoints() {
     let cluster = running(&hcl("")).await;
-    let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
+    let plan = cluster.plan(&with_three_members(), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("None for the Kubernetes API"), "{plan}");
 
     cluster.fakes[2].world().files.remove(API_SERVER);
-    let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
+    let plan = cluster.plan(&with_three_members(), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("No API server is spare"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]
-async fn node_that_has_yet_to_join_is_no_spare_for_new_etcd_endpoints() {
+async fn new_node_is_a_spare_only_if_the_api_server_can_wait_for_its_etcd_endpoints() {
     let cluster = running(&hcl("").replace(SECOND_NODE, "")).await;
     let plan = cluster.plan(&with_second_member(), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("Add the node cp1"), "{plan}");
-    assert!(summary(&plan).contains("No API server is spare"), "{plan}");
-
-    let plan = cluster.plan(&hcl(""), Goal::Converge, NOW).await;
     assert!(summary(&plan).contains("None for the Kubernetes API"), "{plan}");
+
+    let plan = cluster.plan(&with_three_members(), Goal::Converge, NOW).await;
+    assert!(summary(&plan).contains("No API server is spare"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -217,8 +226,8 @@ async fn upgrade_names_its_versions_its_order_and_a_blocking_budget() {
 async fn new_minor_version_of_a_kubelet_waits_for_another_api_server() {
     let at = |version: &str| hcl(&format!("kubernetes_version = {version:?}"));
     let cluster = running(&at("1.34.1")).await;
-    // The components of the first node are a part of the `kubeadm_cluster`.
-    for (version, expected) in [("1.34.2", 0), ("1.35.0", 2)] {
+    // The first gate is that of the components.
+    for (version, expected) in [("1.34.2", 1), ("1.35.0", 3)] {
         let made = cluster.run(&at(version), Goal::Converge, NOW, false).await;
         let objects = made.planning.unwrap().plan.objects;
         let address = r#"module.kubernetes.kubeadm_node.control_plane["cp0"]"#;

@@ -367,8 +367,14 @@ async fn each_node_is_reported_as_planned_resumed_or_waiting() {
     let cluster = SimulatedCluster::of_readme(&[]).await;
     assert_eq!(reports(&cluster, &[]).await, [""; 0]);
     assert_eq!(reports(&cluster, &[WORKER]).await, ["w0 add planned"]);
-    let replaced =
-        ["cp0 remove planned", "cp1 restart planned", "cp2 restart planned", "cp3 add planned"];
+    let replaced = [
+        "cp0 remove planned",
+        "cp1 reconfigure planned",
+        "cp1 restart planned",
+        "cp2 reconfigure planned",
+        "cp2 restart planned",
+        "cp3 add planned",
+    ];
     assert_eq!(reports(&cluster, &[REPLACED]).await, replaced);
 
     cluster.fakes[2].fault(30, HostFault::Drop);

@@ -82,6 +82,15 @@ impl<N> Graph<N> {
         dependencies.zip(dependents).any(|(earlier, later)| earlier == on || later == node)
     }
 
+    /// Returns for each node whether `node` [depends on](Graph::depends_on) it.
+    pub fn awaited_by(&self, node: usize) -> Vec<bool> {
+        let mut is_awaited = vec![false; self.len()];
+        for earlier in self.reachable(node, Direction::Incoming) {
+            is_awaited[earlier] = true;
+        }
+        is_awaited
+    }
+
     /// Returns `start` and each node that can be reached from it, depth first.
     fn reachable(&self, start: usize, direction: Direction) -> impl Iterator<Item = usize> {
         let mut is_visited = vec![false; self.len()];

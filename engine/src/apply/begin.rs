@@ -11,8 +11,9 @@ use super::task::{Task, Work};
 use super::{Coordinator, InFlight};
 use crate::diag::Diagnostic;
 use crate::event::Event;
-use crate::plan::{Action, Change, PlannedObject, ReplaceOrder};
+use crate::plan::{Action, Change, Job, PlannedObject, ReplaceOrder};
 use crate::provider::footprint::Footprint;
+use crate::provider::machines::EarlyJob;
 use crate::provider::schema::Schema;
 use crate::quorum::MemberChangeKind;
 use crate::state::{Entry, Record, Status, StepProgress, Stored};
@@ -33,12 +34,17 @@ impl Coordinator<'_> {
         let action = self.action(job, index);
         self.run.events.emit(Event::Started { addr: addr.clone(), action });
         self.in_flight.insert(index, InFlight { job, started: Instant::now() });
+        self.note_start_in_round(job);
         let mut protections = self.sources[index].protections.iter();
+        let advice = match self.early_job(job) {
+            Some(early) => early.advice.clone(),
+            None => protections.find_map(|protection| protection.advice.clone()),
+        };
         let task = Task {
             index,
             addr,
             conditions: self.run.inputs.registry.conditions,
-            advice: protections.find_map(|protection| protection.advice.clone()),
+            advice,
             world: self.run.world.clone(),
             env: self.run.env.clone(),
             events: self.run.events.clone(),
@@ -55,7 +61,25 @@ impl Coordinator<'_> {
     fn prepare_and_journal(&mut self, job: usize, index: usize) -> Result<Work, Diagnostic> {
         let work = self.prepare(job, index)?;
         self.journal_intent(job, index, &work)?;
+        self.mark_awaiting_object(job, index);
         Ok(work)
+    }
+
+    /// Marks the object that an early job runs ahead of as changing. It records the result of all
+    /// such jobs, so the next run must know that its hosts may differ from its entry.
+    fn mark_awaiting_object(&mut self, job: usize, index: usize) {
+        let Some(&EarlyJob { ahead_of: Job::Object(awaiting), .. }) = self.early_job(job) else {
+            return;
+        };
+        let PlannedObject { addr, change, .. } = &self.plan.objects[awaiting];
+        if awaiting == index || change.action() != Action::Update {
+            return;
+        }
+        let Some(recorded) = self.state.state().object(addr) else { return };
+        if !recorded.status.is_in_flight() {
+            let object = Box::new(Stored { status: Status::Updating, ..recorded.clone() });
+            self.entries.push(Entry::Became { addr: addr.clone(), object });
+        }
     }
 
     /// Applies a state-only change. Its journal entry precedes those of its dependents and is

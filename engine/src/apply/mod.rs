@@ -6,7 +6,8 @@
 //! batches.
 //!
 //! Throughout this module, `job` is a node of the schedule, and `index` is the position of an
-//! object in the plan. A replacement with destroy steps has two jobs with one index.
+//! object in the plan. A replacement with destroy steps has two jobs with one index, and an update
+//! has one more for each of its early jobs.
 
 mod batch;
 mod begin;
@@ -21,6 +22,7 @@ mod record_result;
 mod replacement;
 mod revalidate;
 mod revocations;
+mod rounds;
 mod safeguards;
 mod step_runner;
 mod stored;
@@ -49,10 +51,11 @@ use crate::state::{Entry, LockedState, StoreError};
 use crate::value::Value;
 use crate::world::Act;
 use replacement::Previous;
+use rounds::Rounds;
 use task::{Done, Intent, Task, Work};
 
 pub use revalidate::{Rejection, Revalidated, check_unchanged, revalidate};
-pub use step_runner::{Halt, StepRunner};
+pub use step_runner::{Halt, SharedRunner, StepRunner};
 pub use wait::Progress;
 
 /// The user's request to stop a run.
@@ -172,6 +175,7 @@ pub async fn apply(
         blocked: vec![false; job_count],
         contained,
         passed_over: vec![false; job_count],
+        rounds: Rounds::default(),
         running: JoinSet::new(),
         in_flight: BTreeMap::new(),
         previous: BTreeMap::new(),
@@ -235,6 +239,7 @@ struct Coordinator<'a> {
     contained: Vec<Job>,
     /// For each job, true if it is skipped after such a failure, and its dependents are not.
     passed_over: Vec<bool>,
+    rounds: Rounds,
     running: JoinSet<Done>,
     /// The changes in progress, by index.
     in_flight: BTreeMap<usize, InFlight>,
@@ -320,11 +325,15 @@ impl Coordinator<'_> {
                 self.release(job);
                 continue;
             }
+            let is_state_only = is_no_op || object.change.is_state_only();
+            if self.skip_after_failure_in_round(job) {
+                continue;
+            }
             // After a failed write, a new change could not be recorded.
             let may_start_changes = !self.is_interrupted() && self.outcome.store_error.is_none();
             if !may_start_changes {
                 postponed.push_back(job);
-            } else if is_no_op || object.change.is_state_only() {
+            } else if is_state_only {
                 self.apply_state_only(job, index);
                 if self.entries.len() >= MAX_PENDING_ENTRIES {
                     self.flush();
@@ -387,7 +396,7 @@ impl Coordinator<'_> {
             // The second phase of a replacement takes priority over all other jobs.
             let index = self.index_of(job);
             let is_second_phase = index.is_some() && index == self.index_of(dependent);
-            if is_second_phase {
+            if is_second_phase || self.continues_turn(dependent) {
                 self.ready.push_front(dependent);
             } else {
                 self.ready.push_back(dependent);

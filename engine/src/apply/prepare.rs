@@ -10,6 +10,7 @@ use crate::advice::{Quorate, Scope, help};
 use crate::diag::{Diagnostic, Diagnostics};
 use crate::evaluation::Configured;
 use crate::plan::Change;
+use crate::provider::machines::EarlyJob;
 use crate::provider::{Planned, RealizeRequest, Resource};
 use crate::state::OpenError;
 use crate::value::Value;
@@ -17,6 +18,10 @@ use crate::value::Value;
 impl Coordinator<'_> {
     /// Returns the work for an object, with all unknown values resolved.
     pub(super) fn prepare(&mut self, job: usize, index: usize) -> Result<Work, Diagnostic> {
+        if let Some(early) = self.early_job(job) {
+            let after = self.plan.objects[index].change.after().cloned().unwrap_or(Value::NULL);
+            return Ok(Work::Early { after, steps: early.steps.clone() });
+        }
         // The object's `each.value` may have been unknown at plan time.
         if let Some(instance) = self.sources[index].instance {
             self.evaluator.resolve_each(instance)?;
@@ -132,7 +137,9 @@ impl Coordinator<'_> {
         for protection in &self.sources[index].protections {
             protection.protect(&mut planned);
         }
-        check_consistent(&planned, approved).map_err(|reason| {
+        let mut whole_change = planned.clone();
+        EarlyJob::prepend(&self.sources[index].early_jobs, &mut whole_change);
+        check_consistent(&whole_change, approved).map_err(|reason| {
             let detail = format!(
                 "Values that became known during apply changed the plan for {addr}: {reason}. \
                  The object was not changed."

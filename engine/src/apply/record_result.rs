@@ -24,10 +24,29 @@ impl Coordinator<'_> {
             Err(error) => return self.task_panicked(&error),
         };
         let Some(InFlight { job, started }) = self.in_flight.remove(&index) else { return };
-        match result {
-            Ok(value) => self.succeeded(job, index, value, started.elapsed()),
-            Err(failure) => self.record_failure(job, index, failure),
+        match (result, self.early_job(job).map(|early| early.purpose)) {
+            (Ok(_), Some(what)) => self.early_job_succeeded(job, index, what, started.elapsed()),
+            (Ok(value), None) => self.succeeded(job, index, value, started.elapsed()),
+            (Err(failure), _) => self.record_failure(job, index, failure),
         }
+    }
+
+    /// Gives the object its previous entry back, because nothing is half done until its next job.
+    fn early_job_succeeded(
+        &mut self,
+        job: usize,
+        index: usize,
+        what: &'static str,
+        took: Duration,
+    ) {
+        let addr = self.job_addr(job, index);
+        if let Some(Previous::Object(object)) = self.previous.remove(&index) {
+            self.entries.push(Entry::Became { addr: addr.clone(), object });
+            // The next job reads that entry from the state. An error keeps that job from starting.
+            self.flush();
+        }
+        self.run.events.emit(Event::PartFinished { addr, what, took });
+        self.release(job);
     }
 
     /// Reports a panic as a failure if only one object can have caused it: the error does not name
@@ -149,9 +168,12 @@ impl Coordinator<'_> {
         let event = Event::Failed { addr: addr.clone(), action, diagnostic: diagnostic.clone() };
         self.run.events.emit(event);
         self.outcome.failed.push((addr.clone(), diagnostic));
+        // Another failure in the round of an early job has blocked the object's last job.
+        self.outcome.skipped.retain(|(skipped, _)| *skipped != addr);
         if self.is_contained(job) {
             self.contain_failure(job, &addr);
         } else {
+            self.note_failure_in_round(job, &addr);
             self.skip_dependents(job, &addr);
         }
     }
@@ -190,7 +212,7 @@ impl Coordinator<'_> {
     /// Returns the position in the plan of the object that a job changes, if it changes one.
     pub(super) fn index_of(&self, job: usize) -> Option<usize> {
         match *self.schedule.graph.get(job) {
-            Job::Object(index) | Job::Remove(index) => Some(index),
+            Job::Object(index) | Job::Remove(index) | Job::Early(index, _) => Some(index),
             Job::Value(..) | Job::Gate => None,
         }
     }

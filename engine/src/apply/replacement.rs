@@ -1,8 +1,9 @@
-//! Maps jobs to the create and destroy phases of a replacement.
+//! Maps jobs to the parts of a change, such as the create and destroy phases of a replacement.
 
 use super::Coordinator;
 use crate::addr::{DeposedKey, InstanceAddr};
 use crate::plan::{Action, Change, Job, ReplaceOrder};
+use crate::provider::machines::EarlyJob;
 use crate::state::Stored;
 
 /// The part of an object's change that a job performs.
@@ -51,8 +52,14 @@ impl Coordinator<'_> {
         }
         match self.schedule.graph.get(job) {
             Job::Remove(_) => Part::Remove(order),
-            Job::Object(_) | Job::Value(..) | Job::Gate => Part::Create(order),
+            Job::Object(_) | Job::Early(..) | Job::Value(..) | Job::Gate => Part::Create(order),
         }
+    }
+
+    /// Returns `None` unless a job runs only the first steps of its object's change.
+    pub(super) fn early_job(&self, job: usize) -> Option<&EarlyJob> {
+        let Job::Early(index, position) = *self.schedule.graph.get(job) else { return None };
+        self.sources[index].early_jobs.get(position)
     }
 
     /// Returns the address of the object that a job changes.

@@ -46,6 +46,11 @@ impl Revalidated {
     pub fn plan(&self) -> &Plan {
         &self.planning.plan
     }
+
+    /// Returns the largest number of machines that the plan disrupts at the same time.
+    pub fn widest_batch(&self) -> usize {
+        self.planning.widest_batch
+    }
 }
 
 /// Why a plan cannot be applied. Nothing was changed.

@@ -47,7 +47,16 @@ impl From<StoreError> for Halt {
     }
 }
 
-impl StepRunner<'_> {
+impl<'a> StepRunner<'a> {
+    /// Returns a runner for several sequences of steps at the same time.
+    pub fn shared(&mut self) -> SharedRunner<'_, 'a> {
+        SharedRunner { executor: self.executor(), runner: RefCell::new(self) }
+    }
+
+    fn executor(&self) -> Executor<'a> {
+        Executor { world: self.world, stop: self.stop.clone(), conditions: self.conditions }
+    }
+
     /// Runs steps in order until one fails. No step starts from the stop level `until`, which is
     /// [`Stop::Abort`] for a cleanup.
     ///
@@ -57,18 +66,9 @@ impl StepRunner<'_> {
         &mut self,
         steps: &[Step],
         until: Stop,
-        mut report: impl FnMut(Progress<'_>),
+        report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        let checkpoint = self.state.state().checkpoint(&self.operation).cloned();
-        let mut work = StepProgress { checkpoint, ..StepProgress::begin(steps, 0, self.now) };
-        for (index, step) in steps.iter().enumerate() {
-            self.check_stop(until)?;
-            work.done = index;
-            work.begun = index + 1;
-            self.journal(Some(work.clone()))?;
-            self.run(step, Stop::Abort, &mut report).await?;
-        }
-        self.save(work.checkpoint)
+        self.shared().in_order(steps, until, report).await
     }
 
     /// Runs tests on several hosts at the same time. They leave nothing to resume, so they are not
@@ -125,10 +125,11 @@ impl StepRunner<'_> {
         if !steps.is_empty() {
             self.journal(Some(StepProgress::begin(steps, steps.len(), self.now)))?;
         }
+        let executor = self.executor();
         let run_on = async |host: &Host| -> Result<(), Halt> {
             for step in steps.iter().filter(|step| step.host.as_ref() == Some(host)) {
-                self.check_stop(until)?;
-                self.run(step, until, |progress| report(host, progress)).await?;
+                executor.check_stop(until)?;
+                executor.run(step, until, |progress| report(host, progress)).await?;
             }
             Ok(())
         };
@@ -143,12 +144,73 @@ impl StepRunner<'_> {
         Ok(unfinished)
     }
 
-    fn check_stop(&self, until: Stop) -> Result<(), Halt> {
-        if *self.stop.borrow() >= until { Err(Halt::Interrupted) } else { Ok(()) }
-    }
-
     fn journal(&mut self, work: Option<StepProgress>) -> Result<(), StoreError> {
         self.state.record(&[Entry::Maintenance { operation: self.operation.clone(), work }])
+    }
+
+    fn checkpoint(&self) -> Option<Checkpoint> {
+        self.state.state().checkpoint(&self.operation).cloned()
+    }
+}
+
+/// A [`StepRunner`] for several sequences at the same time. The journal has their checkpoint, and
+/// the progress of the sequence that has most recently advanced.
+pub struct SharedRunner<'r, 'a> {
+    executor: Executor<'a>,
+    runner: RefCell<&'r mut StepRunner<'a>>,
+}
+
+impl<'a> SharedRunner<'_, 'a> {
+    /// Returns the access to the hosts.
+    pub fn world(&self) -> &'a dyn Act {
+        self.executor.world
+    }
+
+    /// See [`StepRunner::in_order`].
+    ///
+    /// # Errors
+    /// Fails unless all steps completed.
+    pub async fn in_order(
+        &self,
+        steps: &[Step],
+        until: Stop,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<(), Halt> {
+        for (index, step) in steps.iter().enumerate() {
+            self.executor.check_stop(until)?;
+            self.journal_step(steps, index)?;
+            self.executor.run(step, Stop::Abort, &mut report).await?;
+        }
+        let checkpoint = self.runner.borrow().checkpoint();
+        self.save(checkpoint)
+    }
+
+    /// See [`StepRunner::save`].
+    ///
+    /// # Errors
+    /// The state cannot be written.
+    pub fn save(&self, checkpoint: Option<Checkpoint>) -> Result<(), Halt> {
+        self.runner.borrow_mut().save(checkpoint)
+    }
+
+    fn journal_step(&self, steps: &[Step], index: usize) -> Result<(), StoreError> {
+        let mut runner = self.runner.borrow_mut();
+        let begun = StepProgress::begin(steps, index + 1, runner.now);
+        let work = StepProgress { checkpoint: runner.checkpoint(), done: index, ..begun };
+        runner.journal(Some(work))
+    }
+}
+
+/// Runs steps, and knows nothing of the journal.
+struct Executor<'a> {
+    world: &'a dyn Act,
+    stop: watch::Receiver<Stop>,
+    conditions: Conditions,
+}
+
+impl Executor<'_> {
+    fn check_stop(&self, until: Stop) -> Result<(), Halt> {
+        if *self.stop.borrow() >= until { Err(Halt::Interrupted) } else { Ok(()) }
     }
 
     /// Runs one step. From the stop level `cancel_at`, a step on a host is no longer awaited, but

@@ -39,6 +39,8 @@ pub(super) enum Intent {
 pub(super) enum Work {
     /// Creates or updates an object.
     Apply { resource: Arc<dyn Resource>, request: RealizeRequest },
+    /// Runs the first steps of an update. `after` is the planned object.
+    Early { after: Value, steps: Vec<Step> },
     /// Removes an object.
     Delete { steps: Vec<Step> },
     /// Records an object as observed, or forgets it. Only the state changes.
@@ -52,7 +54,7 @@ impl Work {
     pub fn steps(&self) -> &[Step] {
         match self {
             Work::Apply { request, .. } => &request.planned.steps,
-            Work::Delete { steps } => steps,
+            Work::Early { steps, .. } | Work::Delete { steps } => steps,
             Work::Read { .. } | Work::Record(_) => &[],
         }
     }
@@ -80,7 +82,7 @@ impl Work {
                 require_planned_steps(addr, &steps, &[])?;
                 require_known(addr, resource.finish(after, &[], &[])).map(Some)
             }
-            Work::Delete { .. } => Ok(None),
+            Work::Early { .. } | Work::Delete { .. } => Ok(None),
             Work::Record(value) => Ok(value),
             Work::Read { .. } => {
                 let detail = format!("Reading {addr} queries hosts but was treated as state-only.");
@@ -93,7 +95,7 @@ impl Work {
 /// The result of the work on an object.
 pub(super) struct Done {
     pub index: usize,
-    /// The object, or `None` if it was removed.
+    /// The object, or `None` if it was removed or has further jobs.
     pub result: Result<Option<Value>, Failure>,
 }
 
@@ -137,6 +139,7 @@ impl Task {
             Work::Apply { resource, request } => {
                 self.create_or_update(resource, request).await.map(Some)
             }
+            Work::Early { after, steps } => self.run_steps(&after, &steps).await.map(|_| None),
             Work::Delete { steps } => self.run_steps(&Value::NULL, &steps).await.map(|_| None),
             Work::Record(value) => Ok(value),
             Work::Read { data, configured } => self.read(&*data, configured).await.map(Some),

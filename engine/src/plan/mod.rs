@@ -34,7 +34,7 @@ pub use cause::{Cause, Causes};
 pub use offline::{Assumptions, OfflinePlan};
 pub use planner::{MemberAction, Planning, Reader, Request, Source, make};
 pub(crate) use planner::{clocks, observed_clusters, refuse_actions};
-pub use schedule::{Job, Schedule, schedule};
+pub use schedule::{BatchSlot, Job, Schedule, schedule};
 pub use state_access::StateAccess;
 pub use timeline::{TimelineChange, TimelineEntry};
 

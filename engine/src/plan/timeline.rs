@@ -42,7 +42,7 @@ pub(super) fn record(
 ) {
     let nodes = schedule.and_then(|schedule| schedule.graph.order().ok()).unwrap_or_default();
     let jobs =
-        schedule.iter().flat_map(|Schedule { graph }| nodes.iter().map(|it| *graph.get(*it)));
+        schedule.iter().flat_map(|Schedule { graph, .. }| nodes.iter().map(|it| *graph.get(*it)));
     let positions: FxHashMap<Job, usize> = jobs.zip(0..).collect();
     disruptions.sort_by_key(|(job, _)| positions.get(job).copied());
 
@@ -83,7 +83,7 @@ fn job_of(plan: &Plan, ChangeRef { object, phase }: ChangeRef) -> Job {
 /// Returns for each job the last index in `listed` that it waits for, directly or through other
 /// jobs. `nodes` are those of the schedule, in topological order.
 fn latest_awaited(
-    Schedule { graph }: &Schedule,
+    Schedule { graph, .. }: &Schedule,
     nodes: &[usize],
     listed: &[Job],
 ) -> FxHashMap<Job, usize> {
@@ -116,7 +116,7 @@ mod tests {
         let turns = [(2, "d"), (1, "c"), (0, "a"), (0, "b")]
             .map(|(job, name)| (Job::Object(job), Disruption::new(name, MachineAction::Reboot)));
         let mut plan = Plan::default();
-        record(&mut plan, turns.into(), Some(&Schedule { graph }));
+        record(&mut plan, turns.into(), Some(&Schedule { graph, batches: FxHashMap::default() }));
         let names = plan.disruptions.iter().map(|turn| turn.name.as_str());
         let overlaps = plan.timeline.iter().map(|entry| entry.may_overlap);
         let expected = [("a", false), ("b", false), ("c", false), ("d", true)];

@@ -166,10 +166,6 @@ pub struct Planned {
     pub delays_no_removal: bool,
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
-    /// Set if the change disrupts a replica that is not a cluster member, such as an API server.
-    /// Such changes of one block run one at a time, lowest rank first, and a failure stops the
-    /// rest.
-    pub rollout_rank: Option<u8>,
     /// The sealed secret that [`Resource::realize`] needs. Apply checks that it can be unsealed
     /// before the first step. Unknown if the same run seals it.
     #[serde(skip)]
@@ -209,7 +205,6 @@ impl Planned {
             restarts_members: false,
             delays_no_removal: false,
             rollback: None,
-            rollout_rank: None,
             unseals: None,
             signed_by: None,
             warnings: Vec::new(),

@@ -50,6 +50,9 @@ pub enum Job {
     Object(usize),
     /// Destroy the old object of a replacement, by plan index.
     Remove(usize),
+    /// Run an [`EarlyJob`](super::machines::EarlyJob) of an object, by plan index and by its
+    /// position among those of the object.
+    Early(usize, usize),
     /// A no-op barrier that joins many jobs to many others with few edges.
     Gate,
 }
@@ -90,6 +93,8 @@ pub struct ScheduledObject<'a> {
     pub destroy: Option<(Job, &'a [Step])>,
     /// The job that creates or updates the object, if it has steps.
     pub apply: Option<(Job, &'a [Step])>,
+    /// The jobs that run the first steps of `apply`, each with the number of its steps.
+    pub early_jobs: Vec<(Job, usize)>,
     /// The joins, restarts and removals that `apply` causes.
     pub member_changes: &'a [MemberChange],
     /// The object's dependencies, as recorded in the state.
@@ -112,6 +117,7 @@ impl<'a> ScheduledObject<'a> {
             after: object,
             destroy: None,
             apply: None,
+            early_jobs: Vec::new(),
             member_changes: &[],
             depends_on: Vec::new(),
             is_planned: false,
@@ -125,9 +131,22 @@ impl<'a> ScheduledObject<'a> {
         &self.addr.block.kind
     }
 
+    /// Returns the jobs that have steps, each with its own.
+    pub fn jobs(&self) -> Vec<(Job, &'a [Step])> {
+        let mut jobs = Vec::from_iter(self.destroy);
+        let Some((last_job, mut steps)) = self.apply else { return jobs };
+        for &(job, count) in &self.early_jobs {
+            let (own, rest) = steps.split_at(count);
+            jobs.push((job, own));
+            steps = rest;
+        }
+        jobs.push((last_job, steps));
+        jobs
+    }
+
     /// Returns all steps, each with its job.
     pub fn steps(&self) -> impl Iterator<Item = (Job, &'a Step)> + use<'a> {
-        let jobs = self.destroy.into_iter().chain(self.apply);
+        let jobs = self.jobs().into_iter();
         jobs.flat_map(|(job, steps)| steps.iter().map(move |step| (job, step)))
     }
 }

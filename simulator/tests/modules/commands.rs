@@ -32,7 +32,7 @@ pub(crate) struct PendingPlan {
 }
 
 impl PendingPlan {
-    fn schedule(&self) -> Schedule {
+    pub fn schedule(&self) -> Schedule {
         schedule(&self.planning, &self.graph, &self.inputs.config, self.state.state())
             .unwrap_or_else(|error| panic!("{error:?} {:#?}", self.planned.steps))
     }
@@ -122,7 +122,7 @@ impl Bench {
             world: self.world(),
             env: self.env.clone(),
             events: Arc::new(IgnoreEvents),
-            parallelism: 10,
+            parallelism: self.parallelism,
             stop: tokio::sync::watch::channel(Stop::Run).1,
         };
         let ready = revalidate(&run, (planning, schedule), &observed, &state).await;

@@ -139,6 +139,7 @@ struct Bench {
     env: Arc<TestEnv>,
     hosts: Arc<Hosts>,
     latency: Latency,
+    parallelism: usize,
     /// An event to trigger while the next plan awaits approval.
     before_apply: Mutex<Option<Box<dyn FnOnce() + Send>>>,
     /// The diagnostics of the last plan that was shown before being applied.
@@ -162,6 +163,7 @@ impl Bench {
             env,
             hosts,
             latency,
+            parallelism: 10,
             before_apply,
             shown,
             loaded,
@@ -291,6 +293,8 @@ struct Planned {
     /// The membership changes, in order.
     moves: Vec<String>,
     disruptions: Vec<quorate_engine::provider::machines::Disruption>,
+    /// The number of changes in each run of the timeline's entries that overlap.
+    rounds: Vec<usize>,
     steps: Vec<String>,
     notes: Vec<String>,
     /// The turns during which the Kubernetes API is unavailable.
@@ -319,10 +323,12 @@ impl Planned {
         planning.plan.warnings.iter().for_each(|warning| diagnostics.push(warning.clone()));
         let stages = planning.plan.rollouts.iter().flat_map(|rollout| &rollout.stages);
         let moves = stages.map(|stage| format!("{} {}", stage.change.member, stage.change.kind));
+        let timeline = &planning.plan.timeline;
         Planned {
             changes: changes.collect(),
             moves: moves.collect(),
             disruptions: planning.plan.disruptions.clone(),
+            rounds: timeline.chunk_by(|_, next| next.may_overlap).map(<[_]>::len).collect(),
             steps: steps.map(|step| step.op.to_string()).collect(),
             notes: notes.collect(),
             api_downtime: without_api.map(|turn| turn.description()).collect(),

@@ -30,7 +30,7 @@ use super::apply::{Work, finish};
 use super::snapshot::catalog::{self, Catalog, Fetched};
 use super::snapshot::places::Places;
 use super::state::recover;
-use crate::args::{LockArgs, PlanOptionArgs, VariableArgs, WorkArgs, switch};
+use crate::args::{LockArgs, PARALLELISM, PlanOptionArgs, VariableArgs, WorkArgs, switch};
 use crate::backend::audit;
 use crate::files::downloads;
 use crate::files::names::WORKING_DIR;
@@ -46,9 +46,6 @@ use crate::ui::{JOIN, KEEP_CLUSTER, Question, READ_COPIES, RESTORE};
 use crate::view::meter::ticker;
 use crate::view::progress::{Command, write_next_command};
 use crate::wording::text::stamp;
-
-/// The number of concurrent operations, as in `apply`.
-const PARALLELISM: u16 = 10;
 
 /// Arguments of `restore`.
 #[derive(Clone, Debug, ClapArgs)]
@@ -101,7 +98,7 @@ impl RestoreArgs {
                 ..<_>::default()
             },
             verbose: self.verbose,
-            parallelism: PARALLELISM,
+            parallelism: None,
             lock: true,
             locking: self.locking,
             input: self.input,

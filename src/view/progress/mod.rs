@@ -213,6 +213,10 @@ impl Inner {
                 }
                 self.waiting(&addr, why);
             }
+            Event::PartFinished { addr, .. } => {
+                self.running.remove(&addr);
+                self.line(&text);
+            }
             Event::Finished { addr, .. } if self.screen.is_live() && self.is_internal(&addr) => {
                 self.finish(&addr);
             }

@@ -9,8 +9,9 @@ use crate::observed::Observed;
 use crate::plan::{Change, Drift, Job, Plan, ReplaceOrder};
 use crate::provider::Registry;
 use crate::provider::machines::{
-    MachineRollout, NodeReport, ObjectChange, PlannedChanges, Protection,
+    EarlyJob, MachineRollout, NodeReport, ObjectChange, PlannedChanges, Protection,
 };
+use crate::scope::Goal;
 use crate::state::{State, Stored};
 
 /// A plan, with what it was made from.
@@ -25,9 +26,9 @@ pub(super) struct PlanInContext<'p> {
 
 impl<'p> PlanInContext<'p> {
     /// Asks the provider what the finished plan does to each node.
-    pub fn report_nodes(&self, waiting: Vec<NodeReport>) -> Vec<NodeReport> {
+    pub fn report_nodes(&self, known: Vec<NodeReport>) -> Vec<NodeReport> {
         let Some(machines) = &self.registry.machines else { return Vec::new() };
-        self.show(|changes| machines.report(changes, &self.plan.disruptions, waiting))
+        self.show(|changes| machines.report(changes, &self.plan.disruptions, known))
     }
 
     fn show<T>(&self, to_provider: impl FnOnce(&PlannedChanges<'_>) -> T) -> T {
@@ -37,6 +38,7 @@ impl<'p> PlanInContext<'p> {
             stored: &|kinds: &[&str]| state.objects_of(kinds, registry),
             unusable: observed.failed.keys().chain(&observed.excluded).collect(),
             is_part_of_restore: plan.options.is_part_of_restore,
+            is_renewal_only: plan.options.goal == Goal::RenewOnly,
             survey: observed.survey.as_ref(),
         })
     }
@@ -49,6 +51,7 @@ impl<'p> PlanInContext<'p> {
             addr: &object.addr,
             job: Job::Object(index),
             before: change.before(),
+            found: self.sources[index].request.as_ref().and_then(|it| it.found.as_ref()),
             lost: match &object.drift {
                 Some(Drift::Gone { stored }) => Some(stored),
                 Some(Drift::Changed { .. }) | None => None,
@@ -90,11 +93,28 @@ impl Planner<'_> {
         for (job, protection) in std::mem::take(&mut rollout.protections) {
             self.add_protection(job, protection);
         }
+        self.add_early_jobs(std::mem::take(&mut rollout.early_jobs));
         self.plan.warnings.append(&mut rollout.warnings);
         for error in rollout.errors.drain(..) {
             diagnostics.push(error);
         }
         rollout
+    }
+
+    fn add_early_jobs(&mut self, jobs: Vec<(Job, EarlyJob)>) {
+        for (last_job, early) in jobs {
+            if let Job::Object(index) = last_job {
+                self.sources[index].early_jobs.push(early);
+            }
+        }
+        for (object, source) in self.plan.objects.iter_mut().zip(&self.sources) {
+            if let Change::Create { planned }
+            | Change::Update { planned, .. }
+            | Change::Replace { planned, .. } = &mut object.change
+            {
+                EarlyJob::prepend(&source.early_jobs, planned);
+            }
+        }
     }
 
     fn add_protection(&mut self, job: Job, protection: Protection) {

@@ -69,8 +69,8 @@ pub(super) fn check(machines: &[Machine], diagnostics: &mut Diagnostics) {
     }
 }
 
-/// Marks the nodes whose upgrade an earlier run has begun. That run has changed their components in
-/// the job of their cluster, so the state does not list them as unfinished.
+/// Marks the nodes whose upgrade an earlier run has begun. The state lists a node as unfinished
+/// only if that run has stopped within one of the node's jobs.
 pub(super) fn mark_resumed_upgrades(plan: &mut Plan) {
     let mut nodes = BTreeSet::new();
     for turn in &plan.disruptions {

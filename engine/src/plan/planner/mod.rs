@@ -40,7 +40,7 @@ use crate::evaluation::{
     visible,
 };
 use crate::observed::Observed;
-use crate::provider::machines::{MachineTurn, NodeNames, Prerequisite, Protection};
+use crate::provider::machines::{EarlyJob, NodeNames, Prerequisite, Protection, Round};
 use crate::quorum::{ObservedCluster, ObservedMember};
 use crate::scope::{Desired, Extent, Goal, HeldBack, PlanOptions, Targeting};
 use crate::state::lost_objects::DecodedHost;
@@ -84,7 +84,9 @@ pub struct Planning {
     /// What the jobs that set up machines wait for.
     pub prerequisites: Vec<Prerequisite>,
     /// The jobs that disrupt machines, in the order that the provider prefers.
-    pub machine_turns: Vec<MachineTurn>,
+    pub rounds: Vec<Round>,
+    /// See [`crate::provider::machines::MachineRollout::widest_batch`].
+    pub widest_batch: usize,
     /// See [`crate::provider::machines::MachineRollout::contained`].
     pub contained: Vec<super::Job>,
     /// The names that the plan gives to nodes or takes from them.
@@ -108,6 +110,8 @@ pub struct Source {
     pub reader: Option<Reader>,
     /// The steps that were added to the change because it disrupts a machine.
     pub protections: Vec<Protection>,
+    /// The jobs that run the first steps of the change.
+    pub early_jobs: Vec<EarlyJob>,
     /// The indices of the changes that must succeed first, although no reference says so.
     pub waits_for: Vec<usize>,
 }
@@ -428,7 +432,8 @@ impl<'a> Planner<'a> {
             member_actions,
             lost_hosts,
             prerequisites: machines.prerequisites,
-            machine_turns: machines.turns,
+            rounds: machines.rounds,
+            widest_batch: machines.widest_batch,
             contained: machines.contained,
             node_names: machines.node_names,
             survey_request: machines.survey_request,
@@ -470,7 +475,7 @@ impl<'a> Planner<'a> {
             observed: self.observed,
             registry: &inputs.registry,
         };
-        planning.plan.nodes = finished.report_nodes(machines.waiting);
+        planning.plan.nodes = finished.report_nodes(machines.reports);
         Ok(planning)
     }
 

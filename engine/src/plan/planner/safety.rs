@@ -1,13 +1,13 @@
 //! Passes the finished plan to the provider's safety verifier.
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, RefCell};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use rustc_hash::{FxHashMap, FxHashSet};
 
-use super::Planning;
 use super::members::ClustersByMember;
+use super::{Planning, Source};
 use crate::addr::InstanceAddr;
 use crate::advice::help;
 use crate::config_graph::ConfigGraph;
@@ -70,7 +70,7 @@ impl Scope<'_> {
         for (index, object) in planning.plan.objects.iter().enumerate() {
             // A lost host's objects belong to no cluster, although its name may have passed on.
             if !object.addr.is_on_lost_host() {
-                objects.push(ScheduledObject::planned(index, object));
+                objects.push(ScheduledObject::planned(index, object, &planning.sources[index]));
             }
         }
         // The plan can break an object that it does not cover, so the verifier must see it too.
@@ -92,12 +92,15 @@ impl Scope<'_> {
                 (0..graph.len()).map(|node| (*graph.get(node), node)).collect();
             Some((graph, nodes))
         });
+        // The verifier of nodes compares all pairs of their jobs.
+        let awaited: RefCell<FxHashMap<usize, Vec<bool>>> = RefCell::default();
         let precedes = |earlier: Job, later: Job| {
             // A plan that cannot be scheduled is never applied, and the caller reports why.
             let Some((graph, nodes)) = &*jobs else { return true };
             let Some(earlier) = nodes.get(&earlier) else { return false };
             let Some(later) = nodes.get(&later) else { return false };
-            graph.depends_on(*later, *earlier)
+            let mut awaited = awaited.borrow_mut();
+            awaited.entry(*later).or_insert_with(|| graph.awaited_by(*later))[*earlier]
         };
         let clusters = distinct(clusters);
         let is_lost = &|host: &Host| targeting.is_lost(host);
@@ -176,10 +179,13 @@ fn distinct(clusters: &ClustersByMember) -> Vec<Arc<ObservedCluster>> {
 }
 
 impl<'a> ScheduledObject<'a> {
-    fn planned(index: usize, object: &'a PlannedObject) -> Self {
+    fn planned(index: usize, object: &'a PlannedObject, source: &Source) -> Self {
         let change = &object.change;
         let apply = change.planned().map(|planned| (Job::Object(index), &*planned.steps));
+        let early_jobs = source.early_jobs.iter().enumerate();
+        let early_jobs = early_jobs.map(|(part, job)| (Job::Early(index, part), job.steps.len()));
         Self {
+            early_jobs: early_jobs.collect(),
             after: change.after(),
             destroy: change.destroy_job(index),
             apply: apply.filter(|(_, steps)| !steps.is_empty()),

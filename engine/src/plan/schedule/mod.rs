@@ -7,7 +7,6 @@ mod machines;
 mod member_inputs;
 mod members;
 mod removals;
-mod replicas;
 
 use std::collections::BTreeMap;
 
@@ -31,6 +30,17 @@ pub use crate::provider::scheduled_plan::Job;
 pub struct Schedule {
     /// The jobs, and the jobs that each waits for.
     pub graph: Graph<Job>,
+    /// The place of each job of the graph that belongs to a round with several machines.
+    pub batches: HashMap<usize, BatchSlot>,
+}
+
+/// One of the machines that share a round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct BatchSlot {
+    /// The index of the round in [`Planning::rounds`].
+    pub round: usize,
+    /// The index of the machine in that round.
+    pub machine: usize,
 }
 
 /// Schedules a plan.
@@ -52,7 +62,9 @@ pub fn schedule(
         jobs: HashMap::default(),
         objects: Vec::new(),
         removals: BTreeMap::new(),
+        early_jobs: HashMap::default(),
         member_order: Vec::new(),
+        batches: HashMap::default(),
     };
     scheduler.add_jobs();
     scheduler.add_reference_edges();
@@ -72,14 +84,14 @@ pub fn schedule(
     scheduler.one_member_at_a_time();
     scheduler.stop_before_bootstrap();
     scheduler.initial_members_first();
-    scheduler.one_replica_at_a_time();
     // These give way to the edges that exist by now, so they come last.
     scheduler.one_input_at_a_time(&prior.state);
     scheduler.remove_dependents_first(&prior.state);
     scheduler.prerequisites_first();
-    scheduler.one_machine_at_a_time();
+    scheduler.add_early_jobs();
+    scheduler.one_round_at_a_time();
     match scheduler.graph.order() {
-        Ok(_) => Ok(Schedule { graph: scheduler.graph }),
+        Ok(_) => Ok(Schedule { graph: scheduler.graph, batches: scheduler.batches }),
         Err(cycle) => Err(scheduler.cycle_error(&cycle)),
     }
 }
@@ -97,6 +109,9 @@ struct Scheduler<'a> {
     removals: BTreeMap<usize, usize>,
     /// Ordering constraints between members, as (later, earlier) object indices.
     member_order: Vec<(usize, usize)>,
+    /// Where the graph has each [`Job::Early`].
+    early_jobs: HashMap<Job, usize>,
+    batches: HashMap<usize, BatchSlot>,
 }
 
 impl Scheduler<'_> {

@@ -2,9 +2,10 @@
 //!
 //! The service of a container runtime does not know that its host is a node, and a node that leaves
 //! does not know which others stay. So, as for the inputs of a member, the provider adds steps to
-//! such changes once all objects are planned, and the scheduler runs them one machine at a time.
+//! such changes once all objects are planned, and the scheduler runs them in rounds.
 
 mod disruption;
+mod early_job;
 mod node_report;
 
 use std::collections::BTreeSet;
@@ -24,6 +25,7 @@ pub use disruption::{
     ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradeState,
     UpgradedPart,
 };
+pub use early_job::EarlyJob;
 pub use node_report::{
     ChangeStatus, NodeAction, NodeReport, NodeRole, ReportedChange, UpgradeObstacle, WaitReason,
 };
@@ -34,13 +36,13 @@ pub trait Machines: Send + Sync {
     /// Finds the changes that disrupt a machine, and protects them. Must be a pure function.
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout;
 
-    /// Says what a finished plan does to each node. `turns` and `waiting` are from its
+    /// Says what a finished plan does to each node. `turns` and `known` are from its
     /// [`Machines::rollout`]. Must be a pure function.
     fn report(
         &self,
         plan: &PlannedChanges<'_>,
         turns: &[Disruption],
-        waiting: Vec<NodeReport>,
+        known: Vec<NodeReport>,
     ) -> Vec<NodeReport>;
 
     /// Returns the workers among some objects. They run other people's code, so what one of them
@@ -76,6 +78,8 @@ pub struct PlannedChanges<'a> {
     pub unusable: BTreeSet<&'a Host>,
     /// See [`super::PlanRequest::is_part_of_restore`].
     pub is_part_of_restore: bool,
+    /// True if the plan ignores the configuration, so that no reference orders its jobs.
+    pub is_renewal_only: bool,
     /// The result of [`Machines::survey`]. Without it, the machines are assumed to be healthy.
     pub survey: Option<&'a Json>,
 }
@@ -88,6 +92,8 @@ pub struct ObjectChange<'a> {
     pub job: Job,
     /// The refreshed object, if it exists.
     pub before: Option<&'a Value>,
+    /// What the host has in the place of an object that is not in the state yet.
+    pub found: Option<&'a Value>,
     /// The object in the state, if it no longer exists on its host.
     pub lost: Option<&'a Value>,
     /// The planned object, unless it is removed.
@@ -113,8 +119,13 @@ pub struct ObjectChange<'a> {
 /// What the rolling procedure adds to a plan.
 #[derive(Default)]
 pub struct MachineRollout {
-    /// The jobs that run one at a time, in this order as far as their dependencies allow.
-    pub turns: Vec<MachineTurn>,
+    /// The rounds, which run one at a time, in this order as far as their dependencies allow.
+    pub rounds: Vec<Round>,
+    /// The largest number of machines that one round disrupts.
+    pub widest_batch: usize,
+    /// The further jobs of objects, by the job that records the object. See
+    /// [`MachineRollout::add_early_job`].
+    pub early_jobs: Vec<(Job, EarlyJob)>,
     /// What the jobs that set up a machine wait for, as far as their dependencies allow.
     pub prerequisites: Vec<Prerequisite>,
     /// The steps around those of a job.
@@ -128,12 +139,30 @@ pub struct MachineRollout {
     pub node_names: NodeNames,
     /// What the protections depend on, if anything. It is opaque to the engine.
     pub survey_request: Option<Json>,
-    /// The nodes whose declared upgrade the plan leaves to a later one.
-    pub waiting: Vec<NodeReport>,
+    /// What the finished plan would not show about nodes, such as an upgrade that waits.
+    pub reports: Vec<NodeReport>,
     /// Warnings.
     pub warnings: Vec<Diagnostic>,
     /// The changes that no order and no protection can make safe. They refuse the plan.
     pub errors: Vec<Diagnostic>,
+}
+
+impl MachineRollout {
+    /// Gives another job to an object that is updated in place, and returns that job. It runs after
+    /// those that were added before it, and before `last_job`, which records the object.
+    pub fn add_early_job(&mut self, last_job: Job, early: EarlyJob) -> Job {
+        let Job::Object(index) = last_job else { return last_job };
+        let position = self.early_jobs.iter().filter(|(owner, _)| *owner == last_job).count();
+        self.early_jobs.push((last_job, early));
+        Job::Early(index, position)
+    }
+}
+
+/// The turns that may run at the same time. Once one has failed, no further machine starts.
+#[derive(Clone, Debug)]
+pub struct Round {
+    /// The turns of each machine, in their order.
+    pub machines: Vec<Vec<MachineTurn>>,
 }
 
 /// The names that a plan gives to nodes or takes from them, each as the address of its record among

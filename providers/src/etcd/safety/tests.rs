@@ -159,6 +159,7 @@ fn with_plan<T>(
             is_planned: true,
             is_imported: false,
             is_resumed: false,
+            early_jobs: Vec::new(),
             addr: &object.addr,
             before: object.before.as_ref(),
             after: object.after.as_ref(),

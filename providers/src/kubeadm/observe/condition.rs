@@ -33,6 +33,7 @@ record! {
     /// - `is_unready`: its API server is not ready.
     /// - `excused`: the names of the parts of its health that are not known to work.
     /// - `is_stopped`: it has no manifest for its API server.
+    /// - `etcd_servers`: the value of that flag in its API server's manifest.
     /// - `lacks_ca_key`: kubeadm cannot sign certificates on it.
     /// - `unfinished`: the names of the programs that an interrupted run was changing.
     /// - `upgrade`: how far an upgrade has come.
@@ -44,6 +45,7 @@ record! {
         is_unready: bool,
         excused: Vec<String>,
         is_stopped: bool,
+        etcd_servers: Option<String>,
         lacks_ca_key: bool,
         unfinished: Vec<String>,
         upgrade: UpgradeProgress,
@@ -60,6 +62,7 @@ impl NodeCondition {
         is_unready: false,
         excused: Vec::new(),
         is_stopped: false,
+        etcd_servers: None,
         lacks_ca_key: false,
         unfinished: Vec::new(),
         upgrade: UpgradeProgress::NONE,

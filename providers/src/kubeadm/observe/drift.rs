@@ -24,6 +24,7 @@ use crate::kubeadm::spec::version::{is_behind, release_of};
 /// The parts of a node that are neither a program nor a declared file.
 pub(crate) const CONFIG_MAPS: &str = "ConfigMaps";
 pub(crate) const SERVING_CERTIFICATE: &str = "apiserver.crt";
+const ETCD_SERVERS: &str = "--etcd-servers";
 /// The flags with which the cluster has assigned addresses to its Services and pods.
 const SUBNET_FLAGS: [&str; 2] = ["--service-cluster-ip-range", "--cluster-cidr"];
 /// The kubelet settings whose defaults depend on the host.
@@ -40,10 +41,12 @@ pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (NodeDrift, Nod
     let is_control_plane = request.address.is_some();
     let has_api_server = reading.version.is_some();
     let rejection = reading.generated.as_ref().and_then(|generated| generated.wanted.clone().err());
+    let api_server = reading.documents.pods.get(Component::ApiServer.name());
     let mut condition = NodeCondition {
         is_unready: has_api_server && !reading.is_ready,
         excused: reading.excused.iter().map(|part| part.name().to_owned()).collect(),
         is_stopped: reading.is_set_up && is_control_plane && !has_api_server,
+        etcd_servers: api_server.and_then(|pod| pod.get(ETCD_SERVERS)).cloned(),
         lacks_ca_key: has_api_server && !reading.has_ca_key,
         unfinished: reading.unfinished.programs.clone(),
         upgrade: reading.progress(),
@@ -278,8 +281,8 @@ impl<'a> DriftComparison<'a> {
             wanted: generated(self.generated.wanted),
         };
         let mut paths = drifted(found, &expected);
-        // `kubeadm_external_etcd` keeps this flag up to date.
-        paths.retain(|path| *path != "--etcd-servers");
+        // This flag follows the members, and needs no kubeadm.
+        paths.retain(|path| *path != ETCD_SERVERS);
         paths.retain(|path| !is_equivalent_probe(path, found, &expected.wanted));
         if component == Component::ApiServer {
             paths.retain(|path| !self.is_inherited_encryption(path));

@@ -13,15 +13,29 @@ use crate::kubeadm::resource::node_config::versions::NodeVersions;
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 
-/// The resource types that describe nodes.
-pub(crate) const KINDS: [&str; 4] =
-    ["kubeadm_cluster", "kubeadm_external_etcd", "kubeadm_join", "kubeadm_node"];
+/// The resource types that describe nodes, and the members that can share their machines.
+pub(crate) const KINDS: [&str; 6] = [
+    "kubeadm_cluster",
+    "kubeadm_external_etcd",
+    "kubeadm_join",
+    "kubeadm_node",
+    MEMBER_KINDS[0],
+    MEMBER_KINDS[1],
+];
+pub(crate) const MEMBER_KINDS: [&str; 2] = ["etcd_service", "etcd_static_pod"];
 
 /// An object before a plan and after it.
 pub(crate) struct Transition<'p> {
     pub addr: &'p InstanceAddr,
     pub before: Option<&'p Value>,
     pub after: Option<&'p Value>,
+}
+
+impl<'p> Transition<'p> {
+    /// Returns an object that the plan leaves as it is.
+    pub fn unchanged(addr: &'p InstanceAddr, object: &'p Value) -> Transition<'p> {
+        Transition { addr, before: Some(object), after: Some(object) }
+    }
 }
 
 /// A machine that is a node before a plan.

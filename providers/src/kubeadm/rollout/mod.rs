@@ -1,6 +1,7 @@
-//! Gives the changes of a plan their [`turns`]: restarts and new packages of a
-//! container runtime or a kubelet, upgrades, and removals of nodes.
+//! The planner of the nodes. It sees all objects of a plan, and decides in which order the nodes
+//! change and with which [guards](turns). `phases.rs` has that order.
 
+pub mod batches;
 mod edited_addons;
 pub(crate) mod existing_nodes;
 mod first_snapshot;
@@ -8,11 +9,13 @@ mod manifests;
 mod node_names;
 mod other_workers;
 mod package;
+mod phases;
 mod pod_ranges;
 mod preparation;
 mod removal;
 mod report;
 mod required_programs;
+mod restarts;
 mod secret_files;
 pub(crate) mod service;
 mod soak;
@@ -24,30 +27,28 @@ mod users;
 mod workers;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::plan::Job;
 use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
-    Disruption, MachineRollout, MachineTurn, Machines, NodeReport, ObjectChange, PlannedChanges,
-    Worker,
+    Disruption, MachineRollout, Machines, NodeReport, ObjectChange, PlannedChanges, Worker,
 };
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Host, Look, NodeEffect, Step};
+use quorate_engine::world::{Host, Look, NodeEffect, Op, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use self::batches::Pools;
 use self::edited_addons::EditedAddon;
 use self::existing_nodes::{ExistingNodes, Transition};
+use self::phases::Turn;
 use self::secret_files::SecretFiles;
 use self::survey::{NodeSurvey, Nodes};
 use self::turns::KubernetesRollout;
 use self::workers::Workers;
 use crate::host::node_programs::effects_of;
-use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::resource::{manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
-use crate::kubeadm::turn::order::Precedence;
 
 /// The rolling procedure within a plan.
 #[derive(Debug)]
@@ -71,11 +72,12 @@ struct SurveyRequest {
 impl Machines for RollingMachines {
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
         let clusters = clusters(plan);
-        let existing = existing_nodes(plan);
+        let (existing, pools) = existing_nodes(plan);
         let mut planner = RolloutPlanner {
             plan,
             clusters: &clusters,
             existing: &existing,
+            pools,
             static_pod_hosts: static_pod_hosts(plan),
             new_machines: removal::setups(plan).map(|(_, host)| host.address()).collect(),
             workers: Workers::of(plan.stored),
@@ -83,35 +85,7 @@ impl Machines for RollingMachines {
             requests: BTreeMap::new(),
             result: MachineRollout::default(),
         };
-        for object in &plan.objects {
-            match kind(object) {
-                "container_runtime" => planner.restart_runtime(object),
-                "systemd_service" => planner.restart_service(object),
-                "kubelet_dropin" => planner.reconfigure_standalone_kubelet(object),
-                "etcd_service" | "kubeadm_node" | "kubeadm_external_etcd" => {
-                    planner.reconfigure_nodes(object)
-                }
-                "kubeadm_cluster" => {
-                    planner.remove_control_plane_nodes(object);
-                    planner.prepare_release_switches(object);
-                    planner.upgrade_nodes(object);
-                    planner.name_other_workers(object);
-                    planner.check_pod_ranges(object);
-                }
-                "kubeadm_join" => {
-                    planner.register_again(object);
-                    planner.remove_node(object);
-                }
-                user::KIND => planner.change_user(object),
-                _ => {}
-            }
-        }
-        planner.replace_remaining_packages();
-        planner.describe_joins();
-        planner.record_node_names();
-        // The earlier prerequisite wins, so the manifests do not wait for the first snapshot.
-        planner.result.prerequisites.extend(first_snapshot::prerequisites(plan));
-        planner.order_manifests();
+        planner.plan_phases();
         planner.finish()
     }
 
@@ -119,9 +93,9 @@ impl Machines for RollingMachines {
         &self,
         plan: &PlannedChanges<'_>,
         turns: &[Disruption],
-        waiting: Vec<NodeReport>,
+        known: Vec<NodeReport>,
     ) -> Vec<NodeReport> {
-        report::of(plan, turns, waiting)
+        report::of(plan, turns, known)
     }
 
     fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker> {
@@ -158,33 +132,17 @@ impl Machines for RollingMachines {
     }
 }
 
-/// The order of the kinds of turns.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum TurnKind {
-    /// The components need a runtime that works.
-    Service(Precedence),
-    /// New members and CAs of etcd. The changes of the nodes' own settings refer to them.
-    EtcdSettings,
-    /// A [`Precedence`], as [`quorate_engine::provider::Planned::rollout_rank`] has it.
-    Settings(u8),
-    /// A node gets its Node object back with the settings that it should have.
-    Registration,
-    /// The new release may need the new runtime.
-    Upgrade,
-    /// Evicted pods need the other nodes, and a blocked drain should hold up nothing else.
-    Removal,
-}
-
 struct RolloutPlanner<'a> {
     plan: &'a PlannedChanges<'a>,
     clusters: &'a [KubernetesRollout],
     existing: &'a ExistingNodes,
+    pools: Pools,
     /// The hosts whose kubelet runs an etcd member.
     static_pod_hosts: Vec<Host>,
     /// The addresses of the machines that the plan sets up as nodes.
     new_machines: BTreeSet<Text>,
     workers: Workers,
-    turns: Vec<(TurnKind, MachineTurn)>,
+    turns: Vec<Turn>,
     /// By the name of the cluster.
     requests: BTreeMap<String, SurveyRequest>,
     result: MachineRollout,
@@ -254,57 +212,12 @@ impl<'a> RolloutPlanner<'a> {
         self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
     }
 
-    /// Orders and describes a change that has its gates and its rollback already, because its type
-    /// knows that it is on a node.
-    fn reconfigure_nodes(&mut self, object: &ObjectChange<'_>) {
-        let Some((job, planned)) = object.apply else { return };
-        if let Some(rank) = planned.rollout_rank {
-            self.turns.push((TurnKind::Settings(rank), MachineTurn::of(job)));
-        } else if self.restarts_node(&planned.steps) {
-            self.turns.push((TurnKind::EtcdSettings, MachineTurn::of(job)));
-        }
-        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
-            self.describe_restarts(object, job, steps);
-        }
-    }
-
-    /// Orders and describes a `kubeadm_join` that restarts its kubelet to get a new Node object.
-    fn register_again(&mut self, join: &ObjectChange<'_>) {
-        let Some((job, planned)) = join.apply else { return };
-        if planned.steps.iter().any(sets_up_node) || !self.restarts_node(&planned.steps) {
-            return;
-        }
-        self.turns.push((TurnKind::Registration, MachineTurn::of(job)));
-        for steps in planned.steps.chunk_by(|first, next| first.host == next.host) {
-            self.describe_restarts(join, job, steps);
-        }
-    }
-
-    fn restarts_node(&self, steps: &[Step]) -> bool {
-        let restarts = steps.iter().filter(|step| restarted_program(step).is_some());
-        restarts.filter_map(|step| step.host.as_ref()).any(|host| self.node_on(host).is_some())
-    }
-
-    /// Records what steps on one host restart.
-    fn describe_restarts(&mut self, object: &ObjectChange<'_>, job: Job, steps: &[Step]) {
-        let programs: Vec<String> = steps.iter().filter_map(restarted_program).collect();
-        if programs.is_empty() {
-            return;
-        }
-        let Some(host) = steps.first().and_then(|step| step.host.as_ref()) else { return };
-        let Some((rollout, node)) = self.node_on(host) else { return };
-        let mut disruption = rollout.describe_restart(node, programs, steps);
-        disruption.objects.push(object.addr.clone());
-        self.result.disruptions.push((job, disruption));
-    }
-
     fn finish(mut self) -> MachineRollout {
         let lost_programs = self.check_required_programs();
         self.result.errors.extend(lost_programs);
         self.result.prerequisites.extend(preparation::prerequisites(self.plan));
         self.result.contained = self.contained_jobs();
-        self.turns.sort_by_key(|(rank, _)| *rank);
-        self.result.turns = self.turns.into_iter().map(|(_, turn)| turn).collect();
+        self.form_rounds();
         if !self.requests.is_empty() {
             self.result.survey_request = Some(json!(self.requests));
         }
@@ -318,6 +231,15 @@ fn is_on(object: &Value, host: &Host) -> bool {
     Host::of_object(object).is_some_and(|own| own.address() == host.address())
 }
 
+/// Returns true if the change of an object does more than wait, before the planner adds to it.
+fn changes_hosts(object: &ObjectChange<'_>) -> bool {
+    if !removal::leaving_nodes(object).is_empty() {
+        return true;
+    }
+    let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
+    object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
+}
+
 /// Returns true for an object that exists only in the API, and so restarts nothing.
 fn is_in_api(object: &ObjectChange<'_>) -> bool {
     [manifest::KIND, user::KIND].contains(&kind(object))
@@ -327,7 +249,7 @@ fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {
     &object.addr.block.kind
 }
 
-fn existing_nodes(plan: &PlannedChanges<'_>) -> ExistingNodes {
+fn existing_nodes(plan: &PlannedChanges<'_>) -> (ExistingNodes, Pools) {
     let mut objects = Vec::new();
     for object in &plan.objects {
         if existing_nodes::KINDS.contains(&kind(object)) && !object.addr.is_on_lost_host() {
@@ -341,9 +263,9 @@ fn existing_nodes(plan: &PlannedChanges<'_>) -> ExistingNodes {
     let covered: BTreeSet<_> = objects.iter().map(|object| object.addr).collect();
     let stored = (plan.stored)(&existing_nodes::KINDS);
     for (addr, object) in stored.iter().filter(|(addr, _)| !covered.contains(addr)) {
-        objects.push(Transition { addr, before: Some(object), after: Some(object) });
+        objects.push(Transition::unchanged(addr, object));
     }
-    ExistingNodes::of(&objects)
+    (ExistingNodes::of(&objects), Pools::of(&objects))
 }
 
 /// Returns the Kubernetes clusters that the state has, or that the plan begins to manage.

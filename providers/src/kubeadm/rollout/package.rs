@@ -11,9 +11,10 @@ use quorate_engine::provider::machines::{
 };
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
+use super::phases::{Phase, Place};
 use super::service::until_runtime_serves;
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, TurnKind, kind};
+use super::{RolloutPlanner, kind};
 use crate::attrs;
 use crate::host::node_programs::{self, KUBELET};
 use crate::host::unit;
@@ -79,7 +80,7 @@ impl Replaced {
 #[derive(Clone, Copy)]
 pub(super) struct FollowingRestart<'r> {
     pub program: &'r str,
-    pub rank: TurnKind,
+    pub place: &'r Place,
 }
 
 impl RolloutPlanner<'_> {
@@ -99,7 +100,7 @@ impl RolloutPlanner<'_> {
     ) {
         let Some((job, planned)) = package.apply else { return };
         let mut replaced = Replaced::by(package);
-        if replaced.programs.is_empty() || self.turns.iter().any(|(_, turn)| turn.job == job) {
+        if replaced.programs.is_empty() || self.turns.iter().any(|own| own.turn.job == job) {
             return;
         }
         let Some(host) = Host::of_object(&planned.after) else { return };
@@ -113,11 +114,11 @@ impl RolloutPlanner<'_> {
         }
         self.request_survey(rollout, node);
         let attempt = NodeAttempt::resumed_if(package.is_unfinished);
-        let rank = match following {
-            Some(following) => following.rank,
-            None => TurnKind::Service(rollout.precedence(node, attempt)),
+        let place = match following {
+            Some(following) => following.place.clone(),
+            None => self.place(Phase::Services, &host, rollout.precedence(node, attempt)),
         };
-        self.turns.push((rank, MachineTurn::of(job)));
+        self.add_turn(place, MachineTurn::of(job));
         // A kubelet of another minor version must not start before the node is drained.
         if let Some(following) = following
             && !(following.program == KUBELET && replaced.new_minor_version().is_some())

@@ -6,14 +6,15 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::machines::{
-    Disruption, MachineAction, MachineTurn, ObjectChange, PlannedChanges, Protection,
+    Disruption, MachineAction, MachineTurn, ObjectChange, PlannedChanges, Prerequisite, Protection,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Step};
 
+use super::phases::{Phase, Place};
 use super::secret_files::{self, SecretFiles};
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, TurnKind, is_on, kind};
+use super::{RolloutPlanner, is_on, kind};
 use crate::attrs;
 use crate::host::steps;
 use crate::kubeadm::commands::node;
@@ -204,6 +205,11 @@ impl<'a> RolloutPlanner<'a> {
         change: NodeChange,
     ) {
         self.request_survey(rollout, node);
+        // Even without a turn, a control plane node stays until its successors have joined.
+        if node.is_control_plane {
+            let joins = setups(self.plan).map(|(needs, _)| Prerequisite { job, needs });
+            self.result.prerequisites.extend(joins);
+        }
         let mut turn = rollout.turn(node, MachineAction::Remove, NodeAttempt::First);
         let mut finish = Vec::new();
         let is_usable = change != NodeChange::Forget;
@@ -398,8 +404,8 @@ impl<'a> RolloutPlanner<'a> {
 
     fn order_removal(&mut self, job: Job, precedes: Vec<Job>) {
         let follows = setups(self.plan).map(|(job, _)| job).collect();
-        self.turns
-            .push((TurnKind::Removal, MachineTurn { follows, precedes, ..MachineTurn::of(job) }));
+        let turn = MachineTurn { follows, precedes, ..MachineTurn::of(job) };
+        self.add_turn(Place::anywhere_in(Phase::Leave), turn);
     }
 
     /// Shows when nodes join a cluster that exists. A restore describes its own order.

@@ -27,10 +27,10 @@ use crate::kubeadm::status::Kubernetes;
 pub(super) fn of(
     plan: &PlannedChanges<'_>,
     turns: &[Disruption],
-    waiting: Vec<NodeReport>,
+    known: Vec<NodeReport>,
 ) -> Vec<NodeReport> {
     let mut reports = Reports::default();
-    for NodeReport { cluster, role, name, changes } in waiting {
+    for NodeReport { cluster, role, name, changes } in known {
         reports.0.entry(Node { cluster, role, name }).or_default().extend(changes);
     }
     let objects = plan.objects.iter().filter(|object| !object.addr.is_on_lost_host());
@@ -45,7 +45,6 @@ pub(super) fn of(
             "kubeadm_node" if !plan.is_part_of_restore && is_stopped(object) => {
                 reports.add_stopped_node(object)
             }
-            "kubeadm_node" => reports.add_settings(object),
             _ => {}
         }
     }
@@ -74,6 +73,15 @@ pub(super) fn waiting_upgrade(
     let (part, from) = parts.into_iter().find(|(_, from)| is_behind(from.as_deref(), &to))?;
     let action = NodeAction::Upgrade(PartUpgrade { part, from: from?, to, state: state.clone() });
     let changes = vec![ReportedChange { action, status: ChangeStatus::Waiting(reason.clone()) }];
+    Some(NodeReport { cluster, role, name, changes })
+}
+
+/// Reports that a `kubeadm_node` gets other settings, files or certificates.
+pub(super) fn new_settings(object: &ObjectChange<'_>) -> Option<NodeReport> {
+    let Node { cluster, role, name } = Node::of_settings(object)?;
+    let is_resumed = object.before.is_some_and(node_config::has_unfinished_change);
+    let status = ChangeStatus::resumed_if(is_resumed);
+    let changes = vec![ReportedChange { action: NodeAction::Reconfigure, status }];
     Some(NodeReport { cluster, role, name, changes })
 }
 
@@ -145,16 +153,6 @@ impl Reports {
             (Some(_), Some(_)) => return,
         };
         self.add(node, action, ChangeStatus::resumed_if(object.is_unfinished));
-    }
-
-    fn add_settings(&mut self, object: &ObjectChange<'_>) {
-        // Only a change of settings has a rank. Any other step waits for a join or is an upgrade.
-        if object.apply.is_none_or(|(_, planned)| planned.rollout_rank.is_none()) {
-            return;
-        }
-        let Some(node) = Node::of_settings(object) else { return };
-        let is_resumed = object.before.is_some_and(node_config::has_unfinished_change);
-        self.add(node, NodeAction::Reconfigure, ChangeStatus::resumed_if(is_resumed));
     }
 
     /// A stopped node is not compared with its settings, and gets no new version.

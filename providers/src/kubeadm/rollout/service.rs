@@ -15,8 +15,9 @@ use quorate_engine::world::{
 use serde::{Deserialize, Serialize};
 
 use super::package::FollowingRestart;
+use super::phases::Phase;
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, TurnKind, is_on, kind, restarted_program};
+use super::{RolloutPlanner, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::{node_programs, runtime, steps};
 use crate::kube_formats::kubelet::MANIFESTS_DIR;
@@ -82,7 +83,7 @@ impl<'a> RolloutPlanner<'a> {
                 work.prove = self.test_pod(rollout, node, attempt);
             }
         }
-        let rank = TurnKind::Service(precedence);
+        let place = self.place(Phase::Services, &host, precedence);
 
         let files = self.files_of(service, &host);
         let mut paths: BTreeSet<&str> = planned.steps.iter().filter_map(written_path).collect();
@@ -112,10 +113,13 @@ impl<'a> RolloutPlanner<'a> {
         }
         work.back_up.extend(own_backups);
         for package in self.packages_of(service, &host) {
-            self.replace_package(package, Some(FollowingRestart { program: &program, rank }));
+            self.replace_package(
+                package,
+                Some(FollowingRestart { program: &program, place: &place }),
+            );
             inputs.extend(package.apply.map(|(job, _)| job));
         }
-        self.turns.push((rank, MachineTurn { inputs, ..MachineTurn::of(job) }));
+        self.add_turn(place, MachineTurn { inputs, ..MachineTurn::of(job) });
         self.result.protections.push((job, guards.around(work)));
         self.result.disruptions.push((job, disruption));
     }

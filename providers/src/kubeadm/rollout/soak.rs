@@ -8,6 +8,7 @@ use quorate_engine::provider::machines::{ObjectChange, Protection};
 
 use super::upgrade::NodeUpgrade;
 use super::{RolloutPlanner, kind};
+use crate::kubeadm::resource::node_config;
 use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::resource::node_config::versions::NodeVersions;
 use crate::kubeadm::spec::component::Component;
@@ -33,7 +34,7 @@ impl RolloutPlanner<'_> {
                     Err(why) => return self.result.errors.push(unprepared(&switch.to, &why)),
                 };
             if switch.emulated.is_some() {
-                entering.push((planned.rollout_rank, job, node));
+                entering.push((node_config::precedence(before), job, node));
             } else {
                 // The kubelet may have deleted the old images. Each node gets them in its own turn,
                 // so that one without them keeps no earlier one from being rolled back.
@@ -42,13 +43,17 @@ impl RolloutPlanner<'_> {
             }
         }
         // That is the order of their turns.
-        entering.sort_by_key(|(rank, ..)| *rank);
+        entering.sort_by_key(|(precedence, ..)| *precedence);
         let Some((_, first_job, first)) = entering.first() else { return };
-        let mut before: Vec<_> = entering.iter().flat_map(|(.., node)| node.stage()).collect();
-        if !is_soaking {
-            before.extend(first.kubeadm_preflight());
+        for (_, job, node) in &entering {
+            self.stage(node, *job, *first_job, None);
         }
-        self.result.protections.push((*first_job, Protection { before, ..Protection::default() }));
+        if !is_soaking {
+            let before = Vec::from_iter(first.kubeadm_preflight());
+            self.result
+                .protections
+                .push((*first_job, Protection { before, ..Protection::default() }));
+        }
     }
 }
 

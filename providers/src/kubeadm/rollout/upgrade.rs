@@ -1,13 +1,12 @@
 //! The upgrade of Kubernetes, from the order of the nodes down to the steps on each.
 //! (kubernetes.io: "Upgrading kubeadm clusters")
 //!
-//! 1. All nodes get the images, and check their settings.
+//! 1. All nodes get the images, and check their settings, at the same time.
 //! 2. The components are upgraded, on one node at a time.
-//! 3. The kubelets are upgraded, one at a time, those of the workers last.
+//! 3. The kubelets are upgraded, those of the workers last.
 //!
-//! No kubelet may be newer than any API server, so a control plane node has two turns, but its
-//! object has only one job. The first two parts therefore run in the job of the `kubeadm_cluster`,
-//! which all nodes wait for, and which ends by capturing the new version.
+//! No kubelet may be newer than any API server, so each of these is a job of its own on each node.
+//! The job of the `kubeadm_cluster` captures the new version between the second and the third.
 
 use std::collections::BTreeSet;
 
@@ -17,14 +16,15 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::{
-    MachineAction, MachineTurn, ObjectChange, PartUpgrade, Protection, UpgradeObstacle,
+    EarlyJob, MachineAction, MachineTurn, ObjectChange, PartUpgrade, Protection, UpgradeObstacle,
     UpgradeState, UpgradedPart, WaitReason,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
+use super::phases::{Phase, Place};
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, TurnKind, kind, removal, report, rollout_of, soak, upgrade_state};
+use super::{RolloutPlanner, changes_hosts, kind, report, rollout_of, soak, upgrade_state};
 use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -88,12 +88,11 @@ impl UpgradingNode<'_> {
         is_behind(self.upgrade.versions.addons.as_deref(), &self.upgrade.to)
     }
 
-    /// Returns its place in the order. The kubelets of the workers come last.
-    fn rank(&self, rollout: &KubernetesRollout) -> (bool, Precedence) {
+    fn precedence(&self, rollout: &KubernetesRollout) -> Precedence {
         let versions = &self.upgrade.versions;
         let attempt =
             NodeAttempt::resumed_if(versions.is_unfinished || versions.is_kubelet_unfinished);
-        (!self.machine.is_control_plane, rollout.precedence(self.machine, attempt))
+        rollout.precedence(self.machine, attempt)
     }
 
     fn turn(
@@ -150,28 +149,34 @@ impl<'a> RolloutPlanner<'a> {
         let repaired = nodes.iter().map(|node| node.machine.name.clone()).collect();
         let rollout =
             &KubernetesRollout { repaired, ..rollout_of(rollout.cluster.clone(), self.plan) };
-        nodes.sort_by_key(|node| node.rank(rollout));
+        nodes.sort_by_key(|node| node.precedence(rollout));
 
-        // The cluster has no job if it has nothing to capture. The first node precedes all others.
-        let jobs = cluster.apply.map(|(job, _)| job).into_iter();
-        let jobs: Vec<Job> = jobs.chain(nodes.iter().filter_map(|node| node.job)).collect();
-        let Some(&first_job) = jobs.first() else { return };
-        self.turns.extend(jobs.into_iter().map(|job| (TurnKind::Upgrade, MachineTurn::of(job))));
-
-        // A worker that cannot get the images stops an upgrade that has not begun, and no other.
-        let is_unstaged = |node: &&UpgradingNode<'_>| {
-            node.has_old_components() || (!node.machine.is_control_plane && !state.has_begun())
-        };
-        let mut before: Vec<Step> =
-            nodes.iter().filter(is_unstaged).flat_map(|node| node.upgrade.stage()).collect();
-        before.extend(self.upgrade_components(rollout, &nodes, first_job, state));
+        for node in &nodes {
+            // A worker that cannot get the images stops an upgrade that has not begun, and no other.
+            let is_staged_now =
+                node.has_old_components() || (!node.machine.is_control_plane && !state.has_begun());
+            if is_staged_now && let Some(job) = node.job {
+                self.stage(&node.upgrade, job, cluster.job, Some(advice.clone()));
+            }
+        }
+        self.upgrade_components(rollout, &nodes, cluster.job, state, &advice);
         for node in &nodes {
             self.request_survey(rollout, node.machine);
             self.upgrade_kubelet(rollout, node, state);
         }
-        // The last protection of a job is the outermost.
-        let protection = Protection { before, advice: Some(advice), ..Protection::default() };
-        self.result.protections.push((first_job, protection));
+    }
+
+    /// Has a node get the images of its release before the job `ahead_of`. `job` is the node's own.
+    pub(super) fn stage(
+        &mut self,
+        node: &NodeUpgrade,
+        job: Job,
+        ahead_of: Job,
+        advice: Option<Help>,
+    ) {
+        let early = EarlyJob { purpose: "Staging", ahead_of, steps: node.stage(), advice };
+        let job = self.result.add_early_job(job, early);
+        self.add_turn(Place::anywhere_in(Phase::Stage), MachineTurn::of(job));
     }
 
     /// Reports that all nodes of a `kubeadm_cluster` keep their version. A plan that looked
@@ -185,7 +190,7 @@ impl<'a> RolloutPlanner<'a> {
         let state = upgrade_state::of(&Vec::from_iter(&versions), &to);
         let waiting =
             nodes.iter().filter_map(|node| report::waiting_upgrade(node, &state, &reason));
-        self.result.waiting.extend(waiting);
+        self.result.reports.extend(waiting);
         self.result.warnings.push(postponed(&reason));
     }
 
@@ -257,7 +262,7 @@ impl<'a> RolloutPlanner<'a> {
         for object in &self.plan.objects {
             if deferred.iter().any(|node| node.addr == object.addr) {
                 let waiting = report::waiting_upgrade(object, state, &WaitReason::Repair);
-                self.result.waiting.extend(waiting);
+                self.result.reports.extend(waiting);
             }
         }
         let names: Vec<&str> = deferred.iter().map(|node| node.machine.name.as_str()).collect();
@@ -302,22 +307,23 @@ impl<'a> RolloutPlanner<'a> {
         Some(UpgradeObstacle::OtherChange(first.addr.clone()))
     }
 
-    /// Returns the steps that upgrade the components and the add-ons.
+    /// Upgrades the components and the add-ons, before the job that captures the new version.
     fn upgrade_components(
         &mut self,
         rollout: &KubernetesRollout,
         nodes: &[UpgradingNode<'_>],
-        job: Job,
+        capture: Job,
         state: &UpgradeState,
-    ) -> Vec<Step> {
+        advice: &Help,
+    ) {
         let mut selected: Vec<&UpgradingNode<'_>> =
             nodes.iter().filter(|node| node.has_old_components()).collect();
         // Before 1.32, kubeadm has no phase for the add-ons alone.
         if selected.is_empty() {
             selected.extend(nodes.iter().find(|node| node.sees_old_addons()));
         }
-        let Some(last) = selected.last() else { return Vec::new() };
-        let (mut steps, mut overwritten) = self.save_edited_addons(rollout, last);
+        let Some(last) = selected.last() else { return };
+        let (mut saved_addons, mut overwritten) = self.save_edited_addons(rollout, last);
         // A restore or a lost node may have undone what an earlier run did to the ConfigMaps.
         let mut procedure = Procedure::UpgradeApply;
         let ends_soak = nodes.iter().any(|node| node.upgrade.versions.is_soaking());
@@ -332,7 +338,7 @@ impl<'a> RolloutPlanner<'a> {
         }
         for node in &selected {
             let versions = &node.upgrade.versions;
-            let Some(from) = &versions.components else { continue };
+            let Some((job, from)) = node.job.zip(versions.components.as_ref()) else { continue };
             let attempt = NodeAttempt::resumed_if(versions.is_unfinished);
             let mut turn = node.turn(rollout, UpgradedPart::ControlPlane, from, attempt, state);
             turn.disruption.overwritten = std::mem::take(&mut overwritten);
@@ -341,14 +347,20 @@ impl<'a> RolloutPlanner<'a> {
             let skips_addons = ends_soak && node.addr != last.addr;
             let before = std::mem::take(&mut commitment);
             let command = KubeadmUpgrade { procedure, before, skips_addons };
+            let mut steps = std::mem::take(&mut saved_addons);
             steps.extend(node.upgrade.components(from, command, turn.guards));
-            procedure = Procedure::UpgradeNode;
+            if node.addr == last.addr {
+                steps.extend(node.upgrade.until_addons_are_upgraded());
+            }
+            let (purpose, advice) = ("Upgrade of the components", Some(advice.clone()));
+            let early = EarlyJob { purpose, ahead_of: capture, steps, advice };
+            let job = self.result.add_early_job(job, early);
+            self.add_turn(Place::anywhere_in(Phase::Components), MachineTurn::of(job));
             self.result.disruptions.push((job, turn.disruption));
             self.result.warnings.extend(node.upgrade.warnings());
+            procedure = Procedure::UpgradeNode;
         }
-        steps.extend(last.upgrade.until_addons_are_upgraded());
         self.result.warnings.push(renewal_warning());
-        steps
     }
 
     /// Returns the steps that save the edited add-ons on a node, and their lines for the summary.
@@ -388,6 +400,8 @@ impl<'a> RolloutPlanner<'a> {
         if !is_staged {
             protection.before.splice(..0, node.upgrade.stage());
         }
+        let place = self.place(Phase::Kubelets, &node.machine.host, node.precedence(rollout));
+        self.add_turn(place, MachineTurn::of(job));
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, turn.disruption));
     }
@@ -463,7 +477,7 @@ impl NodeUpgrade {
     }
 
     /// Pulls the new images, and has the new programs check the settings. Nothing stops.
-    pub fn stage(&self) -> Vec<Step> {
+    fn stage(&self) -> Vec<Step> {
         let is_control_plane = self.node.address.is_some();
         let mut programs = vec!["pause"];
         if is_control_plane {
@@ -624,14 +638,6 @@ impl NodeUpgrade {
         words.extend(ignore.as_deref());
         node::command(self.host(), &words)
     }
-}
-
-fn changes_hosts(object: &ObjectChange<'_>) -> bool {
-    if !removal::leaving_nodes(object).is_empty() {
-        return true;
-    }
-    let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
-    object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
 }
 
 fn postponed(reason: &WaitReason) -> Diagnostic {

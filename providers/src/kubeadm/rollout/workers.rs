@@ -13,7 +13,8 @@ use quorate_engine::provider::machines::{ObjectChange, Worker};
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
-use super::{RolloutPlanner, TurnKind, kind};
+use super::phases::Phase;
+use super::{RolloutPlanner, kind};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::kubeadm::resource::join;
@@ -95,9 +96,9 @@ impl RolloutPlanner<'_> {
     /// Returns the jobs on workers whose failure must stop no other machine.
     pub(super) fn contained_jobs(&self) -> Vec<Job> {
         let successors = self.hosts_that_take_pods_of_leaving_workers();
-        let disrupting: HashSet<Job> = self.turns.iter().map(|(_, turn)| turn.job).collect();
-        let upgrades = self.turns.iter().filter(|(kind, _)| *kind == TurnKind::Upgrade);
-        let upgrades: HashSet<Job> = upgrades.map(|(_, turn)| turn.job).collect();
+        let disrupting: HashSet<Job> = self.turns.iter().map(|own| own.turn.job).collect();
+        let upgrades = self.turns.iter().filter(|own| own.place.phase == Phase::Kubelets);
+        let upgrades: HashSet<Job> = upgrades.map(|own| own.turn.job).collect();
         let mut jobs = Vec::new();
         for object in &self.plan.objects {
             let Some((job, _)) = object.apply else { continue };

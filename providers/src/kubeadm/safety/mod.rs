@@ -9,8 +9,8 @@
 //! module is therefore a bug in Quorate.
 
 mod api_server;
+mod concurrency;
 pub(crate) mod encryption_files;
-mod one_at_a_time;
 pub(crate) mod pending_repair;
 mod required_programs;
 #[cfg(test)]
@@ -26,18 +26,20 @@ use quorate_engine::plan::{Job, ScheduledPlan};
 use quorate_engine::world::{NodeEffect, Step};
 
 use crate::host::node_programs::effects_of;
+use crate::kubeadm::rollout::batches::Pools;
 use crate::kubeadm::rollout::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
 
 /// Describes the first violation of an invariant, as a sentence without its period.
 type NodeInvariant = fn(&NodeRollout<'_>) -> Result<(), String>;
 
 const INVARIANTS: [NodeInvariant; 4] =
-    [required_programs::check, api_server::check, one_at_a_time::check, version_skew::check];
+    [required_programs::check, api_server::check, concurrency::check, version_skew::check];
 
 /// What a plan does to the nodes that exist.
 struct NodeRollout<'p> {
     plan: &'p ScheduledPlan<'p>,
     nodes: &'p ExistingNodes,
+    pools: Pools,
     /// The jobs that have an effect on any of them.
     jobs: Vec<NodeJob<'p>>,
     /// The names of the nodes on whose machines kubeadm runs anew, with those of their clusters.
@@ -66,18 +68,18 @@ pub fn verify(plan: &ScheduledPlan<'_>) -> Option<Diagnostic> {
     if nodes.is_empty() {
         return None;
     }
-    let rollout = NodeRollout::of(plan, &nodes);
+    let rollout = NodeRollout::of(plan, &nodes, Pools::of(&transitions));
     let violation = INVARIANTS.iter().find_map(|check| check(&rollout).err())?;
     let detail = format!("{violation}. Nothing was changed.");
     Some(Diagnostic::bug("Plan is not safe for Kubernetes", detail))
 }
 
 impl<'p> NodeRollout<'p> {
-    fn of(plan: &'p ScheduledPlan<'p>, nodes: &'p ExistingNodes) -> NodeRollout<'p> {
+    fn of(plan: &'p ScheduledPlan<'p>, nodes: &'p ExistingNodes, pools: Pools) -> NodeRollout<'p> {
         let mut rollout =
-            NodeRollout { plan, nodes, jobs: Vec::new(), reinstalled: BTreeSet::new() };
+            NodeRollout { plan, nodes, pools, jobs: Vec::new(), reinstalled: BTreeSet::new() };
         for object in &plan.objects {
-            for (job, steps) in object.destroy.into_iter().chain(object.apply) {
+            for (job, steps) in object.jobs() {
                 rollout.add(job, object.addr, steps);
             }
         }

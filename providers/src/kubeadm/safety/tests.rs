@@ -10,6 +10,8 @@ use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 use crate::host::unit::unit;
 
 const NODES: [&str; 3] = ["cp0", "cp1", "worker"];
+/// The workers of a pool, of which two may be down at once.
+const POOL: [&str; 3] = ["pooled0", "pooled1", "pooled2"];
 
 /// A plan for [`NODES`], whose API servers have Kubernetes 1.34.
 #[derive(Default)]
@@ -17,6 +19,7 @@ struct Case {
     jobs: Vec<Vec<Step>>,
     /// True if the jobs can run at the same time, and not one after another.
     is_concurrent: bool,
+    pool: &'static [&'static str],
     leaving: &'static [&'static str],
     announced_outage: Option<&'static str>,
     is_part_of_restore: bool,
@@ -66,7 +69,13 @@ fn objects_of(name: &str) -> [(InstanceAddr, Value); 2] {
     let version = if is_control_plane { "1.34.3".into() } else { Value::NULL };
     let no_listeners: [(&str, Value); 0] = [];
     let running = Value::object([("version", version), ("listeners", Value::object(no_listeners))]);
-    let node = Value::object([("host", host_value(name)), ("running", running)]);
+    let mut node = vec![("host", host_value(name)), ("running", running)];
+    if is_control_plane {
+        node.push(("address", name.into()));
+    } else if POOL.contains(&name) {
+        node.extend([("pool", "web".into()), ("max_unavailable", "2".into())]);
+    }
+    let node = Value::object(node);
     [("kubeadm_join", join), ("kubeadm_node", node)]
         .map(|(kind, object)| (format!("{kind}.{name}").parse().unwrap(), object))
 }
@@ -77,7 +86,8 @@ impl Case {
     }
 
     fn violation(&self) -> Option<String> {
-        let of_nodes: Vec<_> = NODES.into_iter().flat_map(objects_of).collect();
+        let of_nodes: Vec<_> =
+            NODES.into_iter().chain(self.pool.iter().copied()).flat_map(objects_of).collect();
         let mut objects = Vec::new();
         for (addr, value) in &of_nodes {
             let mut object = ScheduledObject::unchanged(addr, value);
@@ -156,6 +166,18 @@ fn nodes_are_disrupted_one_at_a_time() {
     concurrent(NODES.map(restart).into()).assert_refused("nodes cp0 and cp1 at the same time");
     let drain = vec![step("cp0", NodeEffect::Drain("worker".to_owned()))];
     concurrent(vec![restart("cp0"), drain]).assert_refused("nodes cp0 and worker");
+}
+
+#[test]
+fn only_workers_of_one_pool_share_a_batch_and_only_up_to_its_limit() {
+    let batch = |nodes: &[&str]| {
+        let jobs = Vec::from_iter(nodes.iter().map(|node| containerd(node, UnitVerb::Restart)));
+        Case { is_concurrent: true, pool: &POOL, ..Case::of(jobs) }
+    };
+    batch(&POOL[..2]).assert_safe();
+    batch(&POOL).assert_refused("nodes pooled0 and pooled2");
+    batch(&["pooled0", "worker"]).assert_refused("nodes pooled0 and worker");
+    batch(&["pooled0", "cp0"]).assert_refused("nodes pooled0 and cp0");
 }
 
 #[test]

@@ -7,6 +7,7 @@ pub(crate) mod declared;
 pub(crate) mod declared_file;
 pub(crate) mod emulation;
 pub mod encryption_config;
+pub(crate) mod etcd_endpoints;
 pub(crate) mod keys;
 pub(crate) mod local_etcd;
 pub mod node_host;

@@ -1,6 +1,7 @@
 //! The rolling procedure for machines, on a member, two control plane nodes and two workers.
 
 mod api_proxy;
+mod batches;
 mod kills;
 mod left_alone;
 mod lost_state;

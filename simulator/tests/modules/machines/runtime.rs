@@ -38,12 +38,12 @@ async fn file_that_moves_is_rolled_back_at_both_paths() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn setting_reaches_the_broken_node_first_and_drains_none() {
+async fn setting_reaches_a_broken_worker_before_a_healthy_one_and_drains_none() {
     let cluster = Cluster::running().await;
     cluster.simulation.workload(|workload| workload.is_budget_exhausted = true);
     cluster.host("worker1").unit(CONTAINERD, "failed", "enabled", &[]);
     let planned = cluster.bench.apply(&with_runtime("new")).await;
-    let expected = [4, 1, 2, 3].map(|index| format!("{} restarts containerd", MACHINES[index]));
+    let expected = [1, 2, 4, 3].map(|index| format!("{} restarts containerd", MACHINES[index]));
     assert_eq!(descriptions(&planned.disruptions), expected);
     cluster.assert_runtimes_have("new");
     cluster.assert_undisturbed();

@@ -220,7 +220,7 @@ async fn successor_joins_before_the_drain_and_gets_the_pods() {
     }
     let order = descriptions(&cluster.bench.apply(&config(&REPLACED)).await.disruptions);
     assert_eq!(
-        order[order.len() - 2..],
+        [&order[0], &order[order.len() - 1]],
         ["cp3 joins Kubernetes", "cp0 is drained (1 pod) and leaves Kubernetes"]
     );
     assert_eq!(cluster.simulation.workload(|workload| workload.pods_on("cp3")).len(), 1);
@@ -238,13 +238,45 @@ async fn machine_that_is_lost_during_its_replacement_leaves_no_node_object() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn broken_api_server_is_repaired_before_a_lost_machine_is_replaced() {
+async fn broken_api_server_is_repaired_while_a_lost_machine_is_replaced() {
     let cluster = Cluster::shared().await;
     add_flag(&cluster.host("cp1"), "--broken=true");
     cluster.power_off("cp0");
-    assert_fails(cluster.apply(&config(&REPLACED)).await, &["API server on cp1 is not ready"]);
-    cluster.apply(&config(&THREE)).await.unwrap();
     cluster.converge(&REPLACED).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn api_server_that_fails_with_new_endpoints_is_rolled_back() {
+    let complete = Cluster::shared().await;
+    complete.host("cp1").world().done.clear();
+    complete.converge(&REPLACED).await;
+    let steps = Vec::from_iter(complete.host("cp1").world().done.iter().map(Op::to_string));
+    let backup = steps.iter().position(|step| step.contains("quorate-backup/change/previous"));
+    let restart = steps.iter().position(|step| step.contains("--etcd-servers="));
+    assert!(backup.is_some() && backup < restart, "{steps:#?}");
+
+    let cluster = Cluster::shared().await;
+    cluster.host("cp1").world().done.clear();
+    cluster.host("cp1").fault(restart.unwrap(), HostFault::Fail);
+    assert_fails(cluster.apply(&config(&REPLACED)).await, &["was rolled back"]);
+    for name in ["cp1", "cp2"] {
+        assert!(read(&cluster.host(name), API_SERVER).contains(&address("cp0")), "{name}");
+    }
+    assert!(cluster.simulation.voters().contains(&"cp0".to_owned()));
+    cluster.converge(&REPLACED).await;
+    cluster.assert_kept_serving();
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_endpoints_and_a_new_key_share_one_restart() {
+    let cluster = Cluster::shared().await;
+    let hcl = config(&REPLACED).replace(r#"["key1"]"#, r#"["key1", "key2"]"#);
+    assert_ne!(hcl, config(&REPLACED));
+    let order = descriptions(&cluster.bench.apply(&hcl).await.disruptions);
+    assert_eq!(order[1..3], ["cp1 restarts kube-apiserver", "cp2 restarts kube-apiserver"]);
+    assert_eq!(order.len(), 4, "{order:?}");
+    assert!(read(&cluster.host("cp1"), API_SERVER).contains(&address("cp3")));
+    assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
 }
 
 #[tokio::test(start_paused = true)]

@@ -85,7 +85,7 @@ async fn first_step_is_rolled_back_repeated_and_completed() {
     assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
     let checks = planned.steps.iter().take_while(|step| !step.contains("that emulates"));
     let checks = checks.cloned().collect::<Vec<_>>().concat();
-    assert_eq!(checks.matches("any missing image").count(), CONTROL_PLANE.len());
+    assert_eq!(CONTROL_PLANE.map(|node| cluster.runs_of(node, "any missing image")), [1; 2]);
     assert_contains(&checks, "upgrade apply phase preflight");
     cluster.assert_soaks(&soak(), &CONTROL_PLANE).await;
 

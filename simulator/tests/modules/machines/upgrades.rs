@@ -134,8 +134,7 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
     assert_eq!(descriptions(&planned.disruptions), order);
     assert_contains(&planned.safeguards.before[0].op.to_string(), "snapshot");
     assert_contains(&text(&planned.diagnostics), "renews kubeadm's certificates");
-    let staging = planned.steps.iter().take_while(|step| !step.contains(KUBEADM_UPGRADE));
-    assert_eq!(staging.filter(|step| step.contains("any missing image")).count(), NODES.len());
+    assert_eq!(NODES.map(|node| cluster.runs_of(node, "any missing image")), [1; 4]);
 
     cluster.assert_at(NEW, &NODES);
     // kubeadm's own health checks fail without a CNI.

@@ -14,6 +14,7 @@ use quorate_providers::tls::Certificate;
 use quorate_providers::{attrs, kubeadm};
 use time::OffsetDateTime;
 
+use crate::args::PARALLELISM;
 use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::process::interrupt::runtime;
@@ -21,9 +22,6 @@ use crate::run::session::Session;
 use crate::ui::Question;
 use crate::view::page::Page;
 use crate::wording::text::clean;
-
-/// The number of concurrent operations, as in `apply`.
-const PARALLELISM: u16 = 10;
 
 const IMPORT: Question = Question {
     title: "Do you want to import the running cluster into a new state?",

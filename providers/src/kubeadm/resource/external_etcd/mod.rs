@@ -7,7 +7,8 @@
 //! }
 //! ```
 //!
-//! This is the only resource that changes a running control plane, created or adopted.
+//! Where `kubeadm_node` manages the nodes, an API server that can wait for new endpoints gets them
+//! in its node's turn. See [`etcd_endpoints`].
 //!
 //! kubeadm runs one stacked member per control plane node. While those are the only members, each
 //! API server uses its local one. Once a member exists on another host, all API servers use all
@@ -18,7 +19,7 @@ pub(crate) mod ca_key;
 mod missing_nodes;
 mod stacked;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use quorate_engine::advice::{Help, Quorate, Scope, help};
@@ -40,7 +41,7 @@ use crate::kube_formats::pod::{flag_in, loopback_client_url};
 use crate::kubeadm::api::client;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
-use crate::kubeadm::spec::paths;
+use crate::kubeadm::spec::{etcd_endpoints, paths};
 use crate::kubeadm::turn::restart;
 use crate::rules::no_path;
 use crate::{attrs, import_id};
@@ -67,6 +68,9 @@ attributes! {
         /// If true, the members run on exactly the control plane nodes (kubeadm's stacked
         /// topology), and each API server uses its local member.
         optional stacked: bool = false,
+        /// If true, each node has a `kubeadm_node` with the same `endpoints`, which follows this
+        /// resource. An API server that can wait for new endpoints then gets them from that.
+        optional has_node_resources: Option<bool> [write_only()] = None,
         /// The path of the etcd CA certificate on each control plane node.
         optional ca_file: String [validated_by(no_path)] = ExternalEtcd::new(Vec::new()).ca_file,
         /// The path of the etcd client certificate on each control plane node.
@@ -259,6 +263,7 @@ impl Resource for KubeadmExternalEtcd {
         let hosts: Vec<&Host> = api_servers.iter().map(|(_, node)| &*node.host).collect();
         let mark = case.restart_mark();
         let mut restarts = false;
+        let mut has_waiting_server = false;
         for &(name, node) in &api_servers {
             let servers = case.wanted.servers(node);
             if case.is_switched_by_its_member(name) {
@@ -267,6 +272,9 @@ impl Resource for KubeadmExternalEtcd {
                 planned.steps.extend(restart::steps(&node.host, &hosts, &servers, &mark));
                 etcd_servers.insert(name.clone(), servers);
                 restarts = true;
+            } else if case.is_switched_by_its_node(name, node) {
+                etcd_servers.insert(name.clone(), servers);
+                has_waiting_server = true;
             }
         }
         if restarts {
@@ -277,9 +285,14 @@ impl Resource for KubeadmExternalEtcd {
 
         // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old
         // endpoints back with the next join or upgrade.
-        let updates_config_map = restarts || case.config_map_may_be_outdated();
+        let has_new_endpoints = has_waiting_server && case.has_new_endpoints();
+        let updates_config_map = restarts || has_new_endpoints || case.config_map_may_be_outdated();
         if updates_config_map && let Some(host) = hosts.last() {
             check_access(&case.denied)?;
+            // It may have lost its connection to a member that has just left.
+            if !restarts && has_waiting_server {
+                planned.steps.push(restart::until_ready(host));
+            }
             planned.steps.push(case.wanted.update_kubeadm_config(host));
             // The next refresh reads the new value.
             kubeadm_endpoints = None;
@@ -329,6 +342,7 @@ struct ExternalEtcdCase {
     missing: Vec<Host>,
     /// True if an earlier run left this change unfinished.
     is_resumed: bool,
+    has_node_resources: bool,
     is_part_of_restore: bool,
     /// The time of the plan, in Unix seconds.
     now: i64,
@@ -349,6 +363,7 @@ impl ExternalEtcdCase {
             denied,
             missing: request.missing.to_vec(),
             is_resumed: request.in_flight,
+            has_node_resources: UsedEtcd::of(request.config).has_node_resources() == Some(true),
             is_part_of_restore: request.is_part_of_restore,
             now: request.now,
             wanted,
@@ -385,15 +400,33 @@ impl ExternalEtcdCase {
             && self.replaced_cas().is_none()
     }
 
+    /// Returns true if the `kubeadm_node` of a node gives its API server the new endpoints.
+    fn is_switched_by_its_node(&self, name: &String, node: &ControlPlane) -> bool {
+        // In a restore, a `kubeadm_node` changes nothing.
+        if !self.has_node_resources || self.is_part_of_restore || self.wanted.stacked {
+            return false;
+        }
+        let current = self.etcd_servers.get(name);
+        current.is_some_and(|current| etcd_endpoints::can_wait(current, &self.wanted.servers(node)))
+    }
+
+    /// Returns true if the endpoints are not those in the state.
+    fn has_new_endpoints(&self) -> bool {
+        self.prior.as_ref().is_none_or(|prior| prior.endpoints != self.wanted.endpoints)
+    }
+
     /// Returns true if the API server of a node may be running with outdated etcd settings.
     fn must_restart(&self, name: &String, node: &ControlPlane) -> bool {
         // It reads the CA file only at startup, and would reject the members' next certificates.
         if self.replaced_cas().is_some() {
             return true;
         }
+        if self.is_switched_by_its_node(name, node) {
+            return false;
+        }
         // It would lose etcd when the members that it knows are removed.
         let wanted = self.wanted.servers(node);
-        if self.etcd_servers.get(name).is_some_and(|current| !is_same_list(current, &wanted)) {
+        if self.etcd_servers.get(name).is_some_and(|has| !etcd_endpoints::are_same(has, &wanted)) {
             return true;
         }
         // The interrupted run may have edited the manifest without seeing the new process serve.
@@ -473,7 +506,7 @@ impl ExternalEtcdCase {
         // A ConfigMap that could not be read is not known to be outdated.
         let Some(recorded) = &self.kubeadm_endpoints else { return false };
         // The ConfigMap is stored in etcd, so a restore can roll it back.
-        !is_same_list(recorded, &self.wanted.endpoints.join(","))
+        !etcd_endpoints::are_same(recorded, &self.wanted.endpoints.join(","))
     }
 }
 
@@ -513,11 +546,6 @@ fn check_access(denied: &BTreeMap<String, String>) -> Result<(), Refusal> {
     let detail = format!("{}\nNothing was changed.", list(denied));
     let error = Diagnostic::external("Cannot reconfigure the API servers", detail);
     Err(error.help(access_help()).into())
-}
-
-/// Compares two comma-separated lists, ignoring their order.
-fn is_same_list(a: &str, b: &str) -> bool {
-    a.split(',').collect::<BTreeSet<_>>() == b.split(',').collect()
 }
 
 /// Warns about API servers that a restore stopped and did not restart.

@@ -7,7 +7,7 @@
 //! and roll back on failure.
 //!
 //! Each node is an object of its own, so that the state says which nodes have a setting, and so
-//! that an unreachable node holds back no other. The objects of a block change one at a time.
+//! that an unreachable node holds back no other.
 
 mod encryption;
 pub(crate) mod installation;
@@ -43,6 +43,7 @@ use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
+use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::{attrs, import_id, rules};
 
 pub(crate) use self::waits::unless_crashing;
@@ -113,6 +114,14 @@ pub(crate) fn has_api_server(object: &Value) -> bool {
 pub(crate) fn state_of(object: &Value) -> NodeState {
     let node = NodeAttrs::of(object);
     node.condition().unwrap_or(NodeCondition::HEALTHY).state(node.running().is_some())
+}
+
+/// Returns the place of a refreshed node among those that get new settings.
+pub(crate) fn precedence(object: &Value) -> Precedence {
+    let condition = NodeAttrs::of(object).condition().unwrap_or(NodeCondition::HEALTHY);
+    let is_resumed = !condition.unfinished.is_empty() || condition.upgrade.is_unfinished;
+    let is_broken = condition.failing().iter().any(|part| !part.is_shared());
+    Precedence::of(NodeAttempt::resumed_if(is_resumed), condition.is_unready, is_broken)
 }
 
 /// Returns true if a refresh has found that the node's API server is not ready.

@@ -24,10 +24,10 @@ use crate::kubeadm::observe::reading::KUBELET;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::etcd_endpoints;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
-use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 
 /// The inputs of a plan, parsed.
 struct NodeCase<'a> {
@@ -168,8 +168,8 @@ impl NodeCase<'_> {
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
         if work.restarted.contains(&Component::ApiServer) && self.is_last_api_server() {
-            let rule = "The only API server that responds gets no new settings or certificates, \
-                        because a restart would take Kubernetes down.";
+            let rule = "The only API server that responds gets no new settings, certificates or \
+                        etcd endpoints, because a restart would take Kubernetes down.";
             *planned = Planned::held_back(self.request, rule);
             return Ok(());
         }
@@ -196,7 +196,6 @@ impl NodeCase<'_> {
         }
         planned.rollback = rollback;
         planned.notes = notes;
-        planned.rollout_rank = Some(self.precedence() as u8);
         Ok(())
     }
 
@@ -230,6 +229,7 @@ impl NodeCase<'_> {
             self.add_release_switch(&mut work);
             self.add_drift(&mut work, notes);
             self.add_keys(running, &mut work, notes)?;
+            self.add_etcd_endpoints(&mut work, notes);
             if let Some(version) = installation::needed(self.request, running, &self.condition) {
                 let name = &self.node.node_name;
                 notes.push(format!("install Quorate's Kubernetes {version} on {name}"));
@@ -345,13 +345,6 @@ impl NodeCase<'_> {
         self.node.other_api_servers.keys().all(is_missing)
     }
 
-    fn precedence(&self) -> Precedence {
-        let condition = &self.condition;
-        let is_resumed = !condition.unfinished.is_empty() || condition.upgrade.is_unfinished;
-        let is_broken = condition.failing().iter().any(|part| !part.is_shared());
-        Precedence::of(NodeAttempt::resumed_if(is_resumed), condition.is_unready, is_broken)
-    }
-
     fn is_control_plane(&self) -> bool {
         self.node.address.is_some()
     }
@@ -393,6 +386,38 @@ impl NodeCase<'_> {
         let Some(versions) = self.request.prior.and_then(NodeVersions::of) else { return false };
         self.declared_version()
             .is_some_and(|wanted| is_behind(versions.components.as_deref(), &wanted))
+    }
+
+    /// Adds the endpoints of new members, unless `kubeadm_external_etcd` has to hurry them.
+    fn add_etcd_endpoints(&self, work: &mut Reconfiguration, notes: &mut Vec<String>) {
+        if !self.is_control_plane() || self.node.stacked == Some(true) || self.condition.is_stopped
+        {
+            return;
+        }
+        // kubeadm writes the manifest anew when the upgrade goes on. Any work would now take the
+        // node back to its old version.
+        if self.condition.upgrade.is_unfinished && *work == Reconfiguration::default() {
+            return;
+        }
+        let recorded = self.request.prior.and_then(|prior| NodeAttrs::of(prior).endpoints());
+        let recorded = recorded.map(|endpoints| endpoints.join(","));
+        let current = match &self.condition.etcd_servers {
+            // An interrupted run may have edited the manifest already.
+            Some(current) if self.condition.unfinished.is_empty() => Some(current.clone()),
+            Some(current) if !etcd_endpoints::are_same(current, &self.wanted_etcd_servers()) => {
+                Some(current.clone())
+            }
+            _ => recorded,
+        };
+        let Some(current) = current else { return };
+        if etcd_endpoints::can_wait(&current, &self.wanted_etcd_servers()) {
+            notes.push("give the API servers the current etcd endpoints".to_owned());
+            work.replace_etcd_servers(current);
+        }
+    }
+
+    fn wanted_etcd_servers(&self) -> String {
+        self.node.endpoints.join(",")
     }
 
     /// Adds the encryption configuration, if the API server may have other keys than it should.

@@ -56,6 +56,8 @@ pub(crate) struct Reconfiguration {
     pub reissues: bool,
     regenerated: BTreeSet<Component>,
     pub restarted: BTreeSet<Component>,
+    /// The `--etcd-servers` that the API server had, if it gets other ones.
+    previous_etcd_servers: Option<String>,
     /// True if the ConfigMaps are uploaded. A worker ignores it.
     pub uploads: bool,
     abandons_upgrade: bool,
@@ -70,6 +72,11 @@ pub(crate) struct Reconfiguration {
 impl Reconfiguration {
     pub fn install_keys(&mut self, keys: KeyInstallation) {
         self.keys = Some(keys);
+        self.restarted.insert(Component::ApiServer);
+    }
+
+    pub fn replace_etcd_servers(&mut self, previous: String) {
+        self.previous_etcd_servers = Some(previous);
         self.restarted.insert(Component::ApiServer);
     }
 
@@ -308,6 +315,9 @@ impl Procedure<'_> {
         if needs_edit {
             edit = edit.with_emulation(next);
         }
+        if component == Component::ApiServer && self.work.previous_etcd_servers.is_some() {
+            edit = edit.with_etcd_servers(self.etcd_servers().join(","));
+        }
         let step = edit.step(self.host());
         match switch {
             Some(switch) => step.with_effect(NodeEffect::SwitchRelease(switch)),
@@ -366,7 +376,9 @@ impl Procedure<'_> {
         // The members may have changed since an interrupted run made the backup. A renewal does not
         // follow the configuration, so its endpoints may be the older ones.
         if component == Component::ApiServer && !self.is_renewal_only {
-            edit = edit.with_etcd_servers(self.etcd_servers().join(","));
+            let previous = self.work.previous_etcd_servers.clone();
+            edit =
+                edit.with_etcd_servers(previous.unwrap_or_else(|| self.etcd_servers().join(",")));
         }
         edit.step(self.host())
     }
