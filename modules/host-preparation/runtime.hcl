@@ -1,6 +1,15 @@
 # Installs the declared runtime on each host that has none, and keeps it at its versions.
 locals {
   runtime_hosts = [{}, var.hosts][var.containerd_version == null ? 0 : 1]
+
+  registries = {
+    for name, registry in var.registries : name => {
+      mirrors            = registry.mirrors
+      ca_certificate_pem = registry.ca_certificate_pem
+      username           = [null, sensitive(registry.username)][nonsensitive(registry.username == null) ? 0 : 1]
+      password           = [null, sensitive(registry.password)][nonsensitive(registry.password == null) ? 0 : 1]
+    }
+  }
 }
 
 # A directory host reports no architecture.
@@ -40,4 +49,6 @@ resource "container_runtime" "this" {
   sandbox_image    = var.runtime != null ? null : try(each.value.sandbox_image, "registry.k8s.io/pause:3.10.2")
   environment_file = try(host_file.proxy[each.key].path, null)
   restart_on       = try({ proxy = host_file.proxy[each.key].content }, {})
+  registries       = [null, local.registries][length(var.registries) == 0 ? 0 : 1]
+  drop_ins         = [null, var.runtime_drop_ins][length(var.runtime_drop_ins) == 0 ? 0 : 1]
 }

@@ -74,6 +74,33 @@ variable "proxy" {
   }
 }
 
+variable "registries" {
+  type = map(object({
+    mirrors            = optional(list(string))
+    ca_certificate_pem = optional(string)
+    username           = optional(string)
+    password           = optional(string)
+  }))
+  default     = {}
+  description = "The mirrors, the CA and the credentials of each image registry, by the host and port in the names of its images. A change restarts nothing."
+
+  validation {
+    condition     = length(var.registries) == 0 || (var.containerd_version != null && var.runtime == null)
+    error_message = "registries configures only the containerd that Quorate installs. Set containerd_version, and move the settings of runtime to runtime_drop_ins."
+  }
+}
+
+variable "runtime_drop_ins" {
+  type        = map(string)
+  default     = {}
+  description = "More settings of containerd, as TOML documents by name. A change restarts containerd on one host at a time, and is rolled back if it fails."
+
+  validation {
+    condition     = length(var.runtime_drop_ins) == 0 || (var.containerd_version != null && var.runtime == null)
+    error_message = "runtime_drop_ins configures only the containerd that Quorate installs. Set containerd_version, and move the settings of runtime to a drop-in."
+  }
+}
+
 variable "packages" {
   type        = list(string)
   default     = []

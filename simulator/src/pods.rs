@@ -155,7 +155,10 @@ impl Workload {
             return;
         }
         let binary = world.text("/usr/local/bin/containerd").unwrap_or_default();
-        if (config.contains("broken") || binary.contains("broken"))
+        let mut drop_ins =
+            world.files.keys().filter(|path| path.starts_with("/etc/containerd/conf.d/"));
+        let is_broken = |path: &String| world.text(path).is_some_and(|it| it.contains("broken"));
+        if (config.contains("broken") || binary.contains("broken") || drop_ins.any(is_broken))
             && let Some(Some(unit)) = world.units.get_mut(RUNTIME)
         {
             unit.active = "failed".to_owned();

@@ -72,6 +72,8 @@ enum Part {
     /// The CNI plugins and iptables, beside a runtime of the user.
     NetworkTools,
     RuntimeSettings,
+    /// All that a deleted runtime takes from its host.
+    RegistryPasswords,
     Packages,
     Proxy,
     Kernel,
@@ -80,6 +82,9 @@ enum Part {
 impl Part {
     fn of(object: &PlannedObject) -> Part {
         match ResourceType::of(&object.addr) {
+            ResourceType::ContainerRuntime if object.change.after().is_none() => {
+                Part::RegistryPasswords
+            }
             ResourceType::ContainerRuntime if is_managed_runtime(object) => Part::Runtime,
             ResourceType::ContainerRuntime => Part::NetworkTools,
             ResourceType::HostPackage => Part::Packages,
@@ -94,6 +99,7 @@ impl Part {
             Part::Runtime => "container runtime",
             Part::NetworkTools => "tools for the pod network",
             Part::RuntimeSettings => "runtime settings",
+            Part::RegistryPasswords => "passwords of registries",
             Part::Packages => "packages",
             Part::Proxy => "proxy",
             Part::Kernel => "kernel settings",
@@ -126,8 +132,7 @@ impl HostChange {
         }
         let effective = objects.iter().filter(|object| has_effect(object));
         let parts: BTreeSet<Part> = effective.map(|object| Part::of(object)).collect();
-        let releases_runtime =
-            is_removal && objects.iter().any(|object| Part::of(object) == Part::Runtime);
+        let releases_runtime = is_removal && objects.iter().copied().any(is_managed_runtime);
         if parts.is_empty() && !releases_runtime {
             return None;
         }

@@ -22,7 +22,9 @@ const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = tr
 /// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key,
 /// `member_settings`, which is not stored, and the runtime, which needs downloads.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 14] = [
+const ACCEPTED: [&str; 16] = [
+    "container_runtime.drop_ins",
+    "container_runtime.registries",
     "container_runtime.restart_on",
     "etcd_service.extra_args",
     "etcd_static_pod.extra_args",

@@ -1,6 +1,6 @@
 //! Checks the hosts that a plan makes Kubernetes nodes, and the etcd that their API servers use.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
@@ -11,8 +11,8 @@ use quorate_providers::etcd::spec::member::{Inputs, Lifecycle};
 use quorate_providers::etcd::spec::version::{EtcdRelease, release_in};
 use quorate_providers::etcd::topology::clients::is_member;
 use quorate_providers::etcd::topology::exchange::ask_one;
-use quorate_providers::host::files;
 use quorate_providers::host::keep_existing::KeepExistingConfig;
+use quorate_providers::host::{files, runtime};
 use quorate_providers::kube_formats::manifest::registry_of;
 use quorate_providers::kube_formats::version::KubernetesVersion;
 use quorate_providers::kubeadm::checks::connections::{self, Peer};
@@ -78,6 +78,7 @@ pub async fn of_defaults(
             repository: &node.image_repository,
             other_registries: &network.registries,
             proxy,
+            mirrors: BTreeMap::new(),
         });
     }
     problems.extend(check_network(look, &peers, &pullers).await);
@@ -246,11 +247,13 @@ impl<'p> ClusterNodes<'p> {
             }
             peers.push(peer(host, node, true));
             let proxy = RuntimeProxy::planned(objects, machine);
+            let mirrors = machine::managed_runtime(objects, host).map(runtime::mirrors);
             pullers.push(Puller {
                 machine,
                 repository: &node.image_repository,
                 other_registries,
                 proxy,
+                mirrors: mirrors.unwrap_or_default(),
             });
         }
         let control_planes = self.running.iter().filter(|running| running.node.is_control_plane);

@@ -1,6 +1,8 @@
 //! The files of Quorate's containerd on a host. The paths are those of containerd's guide
 //! "Getting started".
 
+use std::collections::BTreeMap;
+
 /// The unit.
 pub(super) const SERVICE: &str = "containerd.service";
 /// Its file. systemd prefers this directory to a package's.
@@ -11,6 +13,15 @@ pub const CONFIG_PATH: &str = "/etc/containerd/config.toml";
 pub const MARKER: &str = "/etc/containerd/managed-by-quorate";
 pub(super) const MARKER_TEXT: &str =
     "While this file exists, Quorate installs and upgrades containerd on this host.\n";
+/// The directory whose files containerd reads when it starts.
+pub const DROP_INS_DIR: &str = "/etc/containerd/conf.d";
+/// The directory that has one for each registry, with the two files below.
+pub(super) const HOSTS_DIR: &str = "/etc/containerd/certs.d";
+pub(super) const HOSTS_FILE: &str = "hosts.toml";
+pub(super) const CA_FILE: &str = "ca.crt";
+/// The list of the files that Quorate has written to those directories. The state could not tell
+/// them from the user's, because it lacks those of an interrupted run.
+pub(super) const INDEX_PATH: &str = "/etc/containerd/files-of-quorate";
 /// Where every CNI installs its plugins, and expects the standard ones.
 pub const PLUGINS_DIR: &str = "/opt/cni/bin";
 
@@ -37,6 +48,14 @@ pub const PLUGINS: [&str; 18] = [
     "vlan",
     "vrf",
 ];
+
+/// The contents of files, by path. A content is `None` if it has a secret that is unknown.
+pub(super) type Texts = BTreeMap<String, Option<String>>;
+
+/// Returns the path of a drop-in. The prefix keeps it apart from the files of other programs.
+pub(super) fn drop_in_path(name: &str) -> String {
+    format!("{DROP_INS_DIR}/quorate-{name}.toml")
+}
 
 /// Returns the path of a binary of containerd, of runc or of a plugin.
 pub(super) fn path_of(binary: &str) -> String {

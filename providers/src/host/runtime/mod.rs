@@ -6,10 +6,13 @@
 //! depend on the facts of a host that may be unreachable.
 //!
 //! `kubeadm/rollout/service.rs` gives each restart its turn, its checks and its rollback. Destroy
-//! keeps everything, because the machine may still run containers.
+//! keeps everything but the passwords of registries, because the machine may still run containers.
 
 mod layout;
 mod plan;
+mod registries;
+mod settings;
+mod settings_change;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -20,16 +23,20 @@ use quorate_engine::provider::{
     DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Ask, Content, Op, Query, Reply, Requirement, Step};
+use quorate_engine::world::{Ask, Content, Op, Query, Reply, Requirement, Step, WantContent};
 
-use self::layout::{SERVICE, UNIT_PATH, path_of};
+use self::layout::{INDEX_PATH, SERVICE, UNIT_PATH, path_of};
+use self::registries::Registries;
+use self::settings::{DropIns, Settings};
 use super::{file, files, steps, unit};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, attributes, record};
 use crate::rules::no_path;
 use crate::{attrs, import_id};
 
-pub use self::layout::{CONFIG_PATH, CONTAINERD_BINARIES, MARKER, PLUGINS, PLUGINS_DIR};
+pub use self::layout::{
+    CONFIG_PATH, CONTAINERD_BINARIES, DROP_INS_DIR, MARKER, PLUGINS, PLUGINS_DIR,
+};
 
 /// The name of the resource type.
 pub const KIND: &str = "container_runtime";
@@ -67,6 +74,10 @@ attributes! {
         optional environment_file: Option<String> [validated_by(no_path)] = None,
         /// Values that restart containerd when they change, such as the content of that file.
         optional restart_on: Given<BTreeMap<String, String>> [may_be_sensitive()] = BTreeMap::new(),
+        /// The mirrors, the CA and the credentials of each registry, by its host and port.
+        optional registries: Option<Registries> [may_be_sensitive()] = None,
+        /// More settings of containerd, as TOML documents by name. A change restarts containerd.
+        optional drop_ins: Option<DropIns> [may_be_sensitive()] = None,
         /// False if the host has a runtime that Quorate has not marked as its own.
         computed is_managed: Option<bool>,
         /// True if Quorate's containerd is running.
@@ -75,6 +86,8 @@ attributes! {
         computed enabled: Option<bool>,
         /// The SHA-256 of its binaries, its unit and its configuration, by path.
         computed files: Option<Digests> [bookkeeping()],
+        /// The files of `registries` and `drop_ins` that were edited, deleted or left behind.
+        computed drifted_settings: Option<Vec<String>>,
         /// The SHA-256 of the plugins that the host has, by path. A CNI may have replaced them.
         computed plugins: Option<Digests> [volatile()],
         /// True if the host lacks iptables.
@@ -119,6 +132,10 @@ impl Resource for ContainerRuntime {
         &SCHEMA
     }
 
+    fn check(&self, config: &Value) -> Vec<Refusal> {
+        settings::check(config)
+    }
+
     fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
         let detail = "A plan finds an existing container runtime without an import.";
         Err(import_id::refused(detail.to_owned(), "Remove the `import` block."))
@@ -131,6 +148,9 @@ impl Resource for ContainerRuntime {
         let mut asks = vec![unit::ask(&host, SERVICE), steps::ask(&host, iptables)];
         // The user's configuration can have the passwords of registries.
         asks.extend(observed_paths(attrs).map(|path| files::ask_secret(&host, &path)));
+        let index = Query::File { path: INDEX_PATH.to_owned(), content: WantContent::Always };
+        asks.push(steps::ask(&host, index));
+        asks.extend(Settings::of(attrs).files().keys().map(|path| files::ask_secret(&host, path)));
         asks
     }
 
@@ -150,6 +170,9 @@ impl Resource for ContainerRuntime {
             own.clear();
         }
 
+        let of_settings = of_files.get(observed_paths(attrs).count()..).unwrap_or_default();
+        let drifted = if is_managed { Settings::of(attrs).drifted(of_settings) } else { vec![] };
+
         let service = match service {
             Reply::Unit(service) if is_managed => Some(service),
             _ => None,
@@ -159,6 +182,7 @@ impl Resource for ContainerRuntime {
             Runtime::running(service.is_some_and(unit::is_running)),
             Runtime::enabled(service.is_some_and(unit::is_enabled)),
             Runtime::files(own),
+            Runtime::drifted_settings((!drifted.is_empty()).then_some(drifted)),
             Runtime::plugins(plugins),
             Runtime::lacks_iptables(iptables.unmet_reason().is_some()),
         ];
@@ -174,8 +198,13 @@ impl Resource for ContainerRuntime {
         plan::plan(request)
     }
 
-    fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
-        Vec::new()
+    fn destroy(&self, request: &DestroyRequest<'_>) -> Vec<Step> {
+        let runtime = Runtime::of(request.prior);
+        let (Some(host), Some(true)) = (runtime.host(), runtime.is_managed()) else {
+            return Vec::new();
+        };
+        let paths = registries::paths_with_credentials(&Settings::of(request.prior).registries);
+        paths.iter().map(|path| files::remove(&host, path)).collect()
     }
 
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
@@ -268,6 +297,18 @@ pub fn installed_releases(planned: &Planned) -> Vec<InstalledRelease> {
 pub fn managed_version(object: &Value) -> Option<String> {
     let runtime = Runtime::of(object);
     if runtime.is_managed()? { Some(runtime.containerd()?.version) } else { None }
+}
+
+/// Returns the URLs of the mirrors that a `container_runtime` gives its host, by registry.
+pub fn mirrors(object: &Value) -> BTreeMap<String, Vec<String>> {
+    let registries = Settings::of(object).registries.into_iter();
+    registries.map(|(name, registry)| (name, registry.mirrors().to_vec())).collect()
+}
+
+/// Returns true if the change of a `container_runtime` tries new settings of registries, and
+/// restarts nothing. Only such a change has a rollback of its own.
+pub(crate) fn only_tries_registries(planned: &Planned) -> bool {
+    planned.rollback.is_some()
 }
 
 /// Returns true if a refreshed `container_runtime` has found Quorate's unit on its host.

@@ -2,11 +2,13 @@
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::digest::sha256_hex;
-use quorate_engine::provider::{PlanRequest, Planned, Refusal};
+use quorate_engine::provider::{PlanRequest, Planned, Refusal, Rollback};
 use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Expect, Host, Op, Step, UnitVerb};
 
 use super::layout::{self, CONFIG_PATH, MARKER, MARKER_TEXT, SERVICE, UNIT_PATH, path_of};
+use super::settings::Settings;
+use super::settings_change::SettingsChange;
 use super::{Digests, IPTABLES, Runtime};
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -18,6 +20,7 @@ use crate::host::{place, unit};
 struct RuntimeCase<'a> {
     request: &'a PlanRequest<'a>,
     wanted: Runtime,
+    settings: Settings,
     /// The refreshed object, or null.
     seen: &'a Value,
 }
@@ -34,7 +37,7 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     let recorded = request.prior.and_then(|prior| Runtime::of(prior).sandbox_image());
     wanted.sandbox_image = wanted.sandbox_image.map(|image| keeping_tag(image, recorded));
     let seen = request.prior.or(request.found).unwrap_or(&Value::NULL);
-    let case = RuntimeCase { request, wanted, seen };
+    let case = RuntimeCase { request, wanted, settings: Settings::read(request.proposed)?, seen };
 
     let is_managed = !case.wanted.host.is_dir() && case.is_managed();
     let own_files = if is_managed { case.own_files() } else { Digests::new() };
@@ -44,13 +47,21 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         Runtime::running(is_managed),
         Runtime::enabled(is_managed),
         Runtime::files(own_files),
+        Runtime::drifted_settings(None),
         Runtime::plugins(Runtime::of(seen).plugins()),
         Runtime::lacks_iptables(Runtime::of(seen).lacks_iptables()),
     ];
     let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
     planned.replace = place::moved(request.prior, &planned.after);
     if is_managed {
-        planned.steps = case.converge();
+        let trial = case.trial();
+        planned.steps = [trial.clone(), case.converge()].concat();
+        // A restart gets its rollback with its turn.
+        if !trial.is_empty() && !planned.steps.iter().any(is_restart) {
+            // Without one, a failed trial would count as unfinished, and cost a restart next time.
+            let steps = vec![case.settings_change().end_trial()];
+            planned.rollback = Some(Rollback { covers: 0..trial.len(), steps });
+        }
     } else if !case.wanted.host.is_dir() {
         planned.steps = case.complete_other_runtime();
         planned.warnings.push(not_reached(&case.wanted));
@@ -63,6 +74,10 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     Ok(planned)
 }
 
+fn is_restart(step: &Step) -> bool {
+    matches!(step.op, Op::Unit { verb: UnitVerb::Restart, .. })
+}
+
 /// Returns the `recorded` image if it differs only in its tag. Every release of Kubernetes works
 /// with every pause image, so an upgrade need not restart the runtime.
 fn keeping_tag(image: String, recorded: Option<String>) -> String {
@@ -73,10 +88,16 @@ fn keeping_tag(image: String, recorded: Option<String>) -> String {
 }
 
 fn not_reached(wanted: &Runtime) -> Diagnostic {
-    let proxy = if wanted.environment_file.is_some() { " or the proxy" } else { "" };
+    let inputs = [
+        (wanted.environment_file.is_some(), " or the proxy"),
+        (wanted.registries.is_some(), " or the settings of `registries`"),
+        (wanted.drop_ins.is_some(), " or the drop-ins"),
+    ];
+    let settings: String =
+        inputs.into_iter().filter_map(|(is_set, words)| is_set.then_some(words)).collect();
     let detail = format!(
         "{} has a container runtime that Quorate has not installed, and so does not get containerd \
-         {}, runc {}{proxy}.",
+         {}, runc {}{settings}.",
         *wanted.host, wanted.containerd.version, wanted.runc.version
     );
     let help = "Keep it up to date yourself, or let Quorate replace it: see \
@@ -91,6 +112,25 @@ impl RuntimeCase<'_> {
 
     fn is_marked(&self) -> bool {
         Runtime::of(self.seen).is_managed() == Some(true)
+    }
+
+    fn is_installed(&self) -> bool {
+        super::is_installed(self.seen)
+    }
+
+    fn settings_change(&self) -> SettingsChange<'_> {
+        if self.is_installed() {
+            SettingsChange::between(self.host(), self.seen, self.request.proposed)
+        } else {
+            SettingsChange::from_nothing(self.host(), &self.settings)
+        }
+    }
+
+    fn trial(&self) -> Vec<Step> {
+        if !self.is_installed() {
+            return Vec::new();
+        }
+        self.settings_change().trial(self.wanted.environment_file.as_deref())
     }
 
     fn is_managed(&self) -> bool {
@@ -171,12 +211,19 @@ impl RuntimeCase<'_> {
         replaced.extend(self.outdated_plugins());
         let mut texts = self.texts();
         texts.retain(|(path, _)| is_stale(path));
-        let restarts = !replaced.is_empty() || !texts.is_empty() || self.has_new_environment();
+        let settings = self.settings_change();
+        let restarts = !replaced.is_empty()
+            || !texts.is_empty()
+            || self.has_new_environment()
+            || settings.changes_drop_ins();
 
         let mut steps = Vec::from_iter(self.install_iptables());
-        if !self.is_marked() {
+        if self.is_marked() {
+            steps.extend(settings.hide_other_files());
+        } else {
             steps.push(self.write(MARKER, MARKER_TEXT));
         }
+        steps.extend(settings.steps());
         steps.extend(self.upload(&[replaced, self.missing_plugins()].concat(), Expect::Anything));
         for (path, text) in texts {
             // A package has left that file, or its runtime is handed over.

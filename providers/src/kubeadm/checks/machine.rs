@@ -487,9 +487,14 @@ pub fn modules_to_load(objects: &[Proposed<'_>], host: &Host) -> Vec<String> {
 
 /// Returns true if the runtime of a host is Quorate's after a plan.
 pub fn has_managed_runtime(objects: &[Proposed<'_>], host: &Host) -> bool {
+    managed_runtime(objects, host).is_some()
+}
+
+/// Returns the planned `container_runtime` of a host, if that runtime is Quorate's.
+pub fn managed_runtime<'p>(objects: &[Proposed<'p>], host: &Host) -> Option<&'p Value> {
     let runtimes = objects.iter().filter(|object| &*object.addr.block.kind == runtime::KIND);
-    let mut on_host = runtimes.filter(|object| is_on(object.after, host));
-    on_host.any(|object| runtime::managed_version(object.after).is_some())
+    let mut on_host = runtimes.map(|object| object.after).filter(|after| is_on(after, host));
+    on_host.find(|after| runtime::managed_version(after).is_some())
 }
 
 /// Returns the CA that the state has of a `kubeadm_cluster`, as PEM.

@@ -1,6 +1,7 @@
 //! What the hosts must confirm before an upgrade, a new node or a new cluster.
 
 pub mod connections;
+pub(crate) mod drop_ins;
 mod existing_keys;
 pub mod machine;
 pub mod registries;

@@ -1,7 +1,7 @@
 //! Tries whether a new node reaches the registries of its images, in the way that its runtime will:
 //! directly, or through a proxy, which may allow one registry and refuse another.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use hyper::Uri;
@@ -107,6 +107,8 @@ pub struct Puller<'a> {
     pub other_registries: &'a BTreeSet<String>,
     /// The proxy of its runtime.
     pub proxy: Option<RuntimeProxy>,
+    /// The URLs of the declared mirrors, by registry.
+    pub mirrors: BTreeMap<String, Vec<String>>,
 }
 
 /// Warns about machines that cannot reach a registry. It is no error, because the runtime may have
@@ -120,9 +122,8 @@ pub async fn check(look: &dyn Look, pullers: &[Puller<'_>]) -> Option<Diagnostic
     let rows: String = rows.iter().map(|row| format!("\n  - {row}")).collect();
     let detail = format!("The apply fails unless these machines get their images otherwise:{rows}");
     let help = "Behind a proxy, set `proxy` in the module `host-preparation`, and have the proxy \
-                allow these registries. For a private registry, set `imageRepository` in \
-                `cluster_configuration`, and edit the images of the manifests. Ignore this if the \
-                runtime has a mirror.";
+                allow these registries. To pull from a mirror instead, declare it in \
+                `registries`: see docs/registries.md. Ignore this if your own runtime has a mirror.";
     Some(Diagnostic::warning("Registry is unreachable", detail).help(help))
 }
 
@@ -137,7 +138,7 @@ impl Puller<'_> {
         let names = self.other_registries.iter().map(String::as_str).chain([self.repository]);
         let mut direct = Vec::new();
         let mut proxied = Vec::new();
-        for registry in BTreeSet::from_iter(names.filter_map(Socket::of_repository)) {
+        for registry in BTreeSet::from_iter(names.flat_map(|name| self.servers_of(name))) {
             match self.proxy.as_ref().and_then(|proxy| proxy.route_to(&registry)) {
                 Some(route) => proxied.push((registry, route)),
                 None => direct.push(registry),
@@ -146,6 +147,17 @@ impl Puller<'_> {
         let mut failures = Vec::from_iter(self.direct_failure(look, &direct).await);
         failures.extend(self.proxy_failures(look, &proxied).await);
         failures
+    }
+
+    /// Returns the mirrors of a repository, or else its registry.
+    fn servers_of(&self, repository: &str) -> Vec<Socket> {
+        let registry = repository.split_once('/').map_or(repository, |(registry, _)| registry);
+        match self.mirrors.get(registry).map(Vec::as_slice) {
+            None | Some([]) => Vec::from_iter(Socket::of_repository(repository)),
+            Some(urls) => {
+                urls.iter().filter_map(|url| Socket::of_url(&url.parse().ok()?)).collect()
+            }
+        }
     }
 
     /// Returns those of the `sockets` to which the machine cannot connect.

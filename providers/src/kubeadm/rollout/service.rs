@@ -35,14 +35,21 @@ use crate::kubelet::dropin;
 const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 
 impl<'a> RolloutPlanner<'a> {
-    /// Gives a turn to a `container_runtime` that restarts containerd.
+    /// Gives a turn to a `container_runtime` that restarts containerd or changes its registries.
     pub(super) fn restart_runtime(&mut self, runtime: &ObjectChange<'_>) {
         let Some(host) = runtime.after.and_then(Host::of_object) else { return };
         // The machine gets its kubelet only later, so there is no node to wait for.
         if self.new_machines.contains(&host.address()) {
             return;
         }
-        self.restart_service(runtime);
+        match runtime.apply {
+            // Nothing stops, but a host that fails its trial must keep the settings from the others.
+            Some((job, planned)) if runtime::only_tries_registries(planned) => {
+                let place = self.place(Phase::Services, &host, Precedence::Healthy);
+                self.add_turn(place, MachineTurn::of(job));
+            }
+            _ => self.restart_service(runtime),
+        }
     }
 
     /// Gives a turn to an object that restarts a container runtime or the kubelet.
@@ -86,7 +93,7 @@ impl<'a> RolloutPlanner<'a> {
         let place = self.place(Phase::Services, &host, precedence);
 
         let files = self.files_of(service, &host);
-        let mut paths: BTreeSet<&str> = planned.steps.iter().filter_map(written_path).collect();
+        let mut paths: BTreeSet<&str> = planned.steps.iter().filter_map(changed_path).collect();
         let own_backups: Vec<Step> =
             paths.iter().map(|path| Backups::OF_SERVICES.keep(&host, path)).collect();
         paths.extend(files.iter().flat_map(|file| paths_on(file, &host)));
@@ -282,8 +289,8 @@ fn paths_on<'f>(file: &ObjectChange<'f>, host: &Host) -> BTreeSet<&'f str> {
     versions.filter_map(|object| attrs::text(object, "path")).collect()
 }
 
-fn written_path(step: &Step) -> Option<&str> {
-    let Op::WriteFile { path, .. } = &step.op else { return None };
+fn changed_path(step: &Step) -> Option<&str> {
+    let (Op::WriteFile { path, .. } | Op::RemoveFile { path, .. }) = &step.op else { return None };
     Some(path)
 }
 

@@ -180,3 +180,134 @@ async fn new_release_reaches_one_node_at_a_time_and_a_bad_one_only_the_first() {
     cluster.assert_undisturbed();
     assert_eq!(cluster.bench.plan(&new).await.changes, NONE);
 }
+
+const DROP_IN: &str = "/etc/containerd/conf.d/quorate-gpu.toml";
+const HOSTS_FILE: &str = "/etc/containerd/certs.d/r.example_5000_/hosts.toml";
+
+/// Returns the configuration with Quorate's containerd, and these inputs.
+fn managed_with(inputs: &str) -> String {
+    let releases = "containerd_version = \"2.3.8\"\nrunc_version = \"1.6.1\"\ncni_plugins_version = \"1.10.0\"";
+    prepared_with(&format!("{releases}\n{inputs}"))
+}
+
+fn with_drop_in(value: &str) -> String {
+    managed_with(&format!("runtime_drop_ins = {{ gpu = \"key = '{value}'\" }}"))
+}
+
+fn with_password(password: &str) -> String {
+    let login = format!("username = \"ada\", password = {password:?}");
+    managed_with(&format!("registries = {{ \"r.example:5000\" = {{ {login} }} }}"))
+}
+
+impl Cluster {
+    fn nodes_with(&self, path: &str, text: &str) -> usize {
+        let found = self.on_all(|world| world.text(path).is_some_and(|it| it.contains(text)));
+        found.into_iter().filter(|has_text| *has_text).count()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn drop_in_reaches_one_node_at_a_time_and_a_broken_one_only_the_first() {
+    let cluster = Cluster::create(&managed_with("")).await;
+    let failed = cluster.apply(&with_drop_in("broken")).await;
+    assert_fails(failed, &["the unit failed", "was rolled back"]);
+    assert_eq!(cluster.on_all(|world| !world.done.is_empty()), [false, true, false, false, false]);
+    assert_eq!(cluster.nodes_with(DROP_IN, ""), 0);
+    assert_eq!(cluster.bench.plan(&managed_with("")).await.changes, NONE);
+
+    assert_eq!(cluster.bench.apply(&with_drop_in("good")).await.disruptions.len(), 4);
+    assert_eq!(cluster.bench.plan(&with_drop_in("good")).await.changes, NONE);
+    // A rollback also returns the drop-in that the change has removed.
+    let renamed = with_drop_in("broken").replace("gpu =", "other =");
+    assert_fails(cluster.apply(&renamed).await, &["was rolled back"]);
+    assert_eq!(cluster.nodes_with(DROP_IN, "good"), 4);
+
+    assert_eq!(cluster.bench.apply(&managed_with("")).await.disruptions.len(), 4);
+    assert_eq!(cluster.nodes_with(DROP_IN, ""), 0);
+    cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn drop_in_of_an_interrupted_run_is_removed_with_its_input() {
+    let cluster = Cluster::create(&managed_with("")).await;
+    let steps = cluster.bench.plan(&with_drop_in("good")).await.steps;
+    assert!(!steps.is_empty());
+    // The connection drops after one more step each time, until the file is there.
+    for earlier_steps in 0..steps.len() {
+        cluster.host("cp0").fault(earlier_steps, HostFault::Drop);
+        assert!(cluster.apply(&with_drop_in("good")).await.is_err());
+        if cluster.nodes_with(DROP_IN, "") == 1 {
+            break;
+        }
+    }
+    assert_eq!(cluster.nodes_with(DROP_IN, ""), 1);
+    cluster.bench.apply(&managed_with("")).await;
+    assert_eq!(cluster.nodes_with(DROP_IN, ""), 0);
+    cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn password_changes_without_a_restart_and_stops_at_the_first_failed_trial() {
+    // These are `ada:first` and `ada:second`.
+    let (first, second) = ("YWRhOmZpcnN0", "YWRhOnNlY29uZA==");
+    let cluster = Cluster::create(&with_password("first")).await;
+    let starts = || cluster.on_all(|world| world.starts.get(CONTAINERD).copied());
+    let starts_before = starts();
+    assert_eq!(cluster.nodes_with(HOSTS_FILE, first), 4);
+    assert_eq!(cluster.host("cp0").world().files[HOSTS_FILE].mode, 0o600);
+    assert_eq!(cluster.bench.plan(&with_password("first")).await.changes, NONE);
+
+    // The trial follows the one file that it reads.
+    cluster.host("cp0").fault(1, HostFault::Fail);
+    assert_fails(cluster.apply(&with_password("wrong")).await, &["try the new settings"]);
+    assert_eq!(cluster.nodes_with(HOSTS_FILE, first), 4);
+
+    assert_eq!(cluster.bench.apply(&with_password("second")).await.disruptions.len(), 0);
+    cluster.host("worker0").put(HOSTS_FILE, 0o600, b"edited");
+    assert_eq!(cluster.bench.apply(&with_password("second")).await.changes.len(), 1);
+    assert_eq!(cluster.nodes_with(HOSTS_FILE, second), 4);
+
+    let smaller = with_password("second").replace(r#", worker1 = "10.0.1.4""#, "");
+    cluster.bench.apply(&smaller).await;
+    assert_eq!(cluster.host("worker1").world().text(HOSTS_FILE), None);
+    cluster.bench.apply(&managed_with("").replace(r#", worker1 = "10.0.1.4""#, "")).await;
+    assert_eq!(cluster.nodes_with(HOSTS_FILE, ""), 0);
+    assert_eq!(starts(), starts_before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn handwritten_settings_of_a_registry_are_set_aside() {
+    let cluster = Cluster::create(&managed_with("")).await;
+    cluster.host("cp0").put(HOSTS_FILE, 0o644, b"the operator's");
+    cluster.bench.apply(&with_password("first")).await;
+    let hidden = HOSTS_FILE.replace("hosts.toml", ".hosts.toml-TIME");
+    assert_eq!(cluster.nodes_with(&hidden, "the operator's"), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_file_in_conf_d_is_refused_unless_the_hosts_already_have_it() {
+    const PATH: &str = "/etc/containerd/conf.d/own.toml";
+    let file = |content: &str| {
+        format!(
+            r#"
+            resource "host_file" "own" {{
+              for_each = data.host.node
+              host     = each.value
+              path     = "{PATH}"
+              content  = "{content}"
+            }}"#
+        )
+    };
+    let cluster = Cluster::create(&managed_with("")).await;
+    let refused = cluster.apply(&(managed_with("") + &file("broken"))).await;
+    assert_fails(refused, &["host_file.own would write", "`runtime_drop_ins`"]);
+
+    // An earlier release has accepted the file. This one does while the runtime is the user's.
+    let cluster = Cluster::create(&(prepared_with("") + &file("old"))).await;
+    let unchanged = managed_with("") + &file("old");
+    cluster.bench.apply(&unchanged).await;
+    cluster.host("cp0").world().files.remove(PATH);
+    cluster.bench.apply(&unchanged).await;
+    assert_eq!(cluster.nodes_with(PATH, "old"), 4);
+    assert_fails(cluster.apply(&(managed_with("") + &file("new"))).await, &["`runtime_drop_ins`"]);
+}
