@@ -234,12 +234,9 @@ impl Inner {
                 };
                 Some(Reply::Connections(to.iter().map(connect).collect()))
             }
-            Query::Connections { to } if matches!(to[..], [(_, 53)]) => {
-                let connection = match self.kubernetes.objects.is_overlay_blocked {
-                    true => Connection::Failed("Connection timed out".to_owned()),
-                    false => Connection::Open,
-                };
-                Some(Reply::Connections(vec![connection]))
+            Query::Connections { to } if to.iter().all(|(_, port)| *port == 53) => {
+                let connect = |(to, _): &(String, u16)| self.kubernetes.objects.connect(host, to);
+                Some(Reply::Connections(to.iter().map(connect).collect()))
             }
             Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {
                 if has_kubelet(world) { None } else { Some(Reply::Absent) }
@@ -309,10 +306,19 @@ impl Inner {
         let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
         let object = match path.rsplit('/').collect::<Vec<_>>()[..] {
             ["readyz", ..] => Some(json!("ok")),
+            ["healthz", "proxy", ..] => Some(json!("ok")),
             ["nodes", ..] => Some(self.page_of_nodes(parameters)),
             [name, "nodes", ..] => {
                 let nodes = self.selected_node_objects(|other| other == name);
                 nodes.into_iter().find(|node| node["metadata"]["name"] == name)
+            }
+            ["pods", namespace, "namespaces", ..] => {
+                Some(json!({ "items": self.kubernetes.objects.pods_in(namespace) }))
+            }
+            ["coredns", "deployments", ..] => Some(json!({ "status": { "readyReplicas": 2 } })),
+            ["kube-dns", "services", ..] => Some(json!({})),
+            ["endpoints" | "networkpolicies" | "certificatesigningrequests", ..] => {
+                Some(json!({ "items": [] }))
             }
             ["pods", ..] if !parameters.contains("fieldSelector") => {
                 Some(json!({ "items": self.kubernetes.objects.pods() }))
@@ -323,6 +329,9 @@ impl Inner {
             ["poddisruptionbudgets", ..] => Some(self.workload.page_of_budgets()),
             ["kube-proxy", "daemonsets", ..] => {
                 self.kubernetes.kube_proxy.as_deref().map(kube_proxy)
+            }
+            [name, "daemonsets", ..] => {
+                self.kubernetes.objects.applied.get(&format!("DaemonSet/{name}")).cloned()
             }
             ["clusterrolebindings", ..] => Some(self.kubernetes.objects.page_of_bindings()),
             [name, "clusterrolebindings", ..] => self.kubernetes.objects.binding(name),

@@ -1,7 +1,8 @@
 //! Simulates the objects of manifests, the bindings of users, and the pods of CoreDNS.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::world::Connection;
 use quorate_providers::kubeadm::api::bindings::{Binding, PREFIX, SetBinding};
 use quorate_providers::kubeadm::api::network::{Network, NetworkNode, NetworkPod};
 use quorate_providers::kubeadm::api::objects::ApplyObject;
@@ -37,6 +38,8 @@ pub struct Objects {
     pub system_pods: Vec<Json>,
     /// True if a firewall drops the packets between pods on different nodes.
     pub is_overlay_blocked: bool,
+    /// The nodes, with hosts of the same name, that no packet of a pod reaches or leaves.
+    pub cut_off: BTreeSet<String>,
 }
 
 impl Simulation {
@@ -97,16 +100,40 @@ impl Objects {
             json!({
                 "metadata": { "namespace": "kube-system", "name": name, "labels": { "k8s-app": "kube-dns" } },
                 "spec": { "nodeName": node },
-                "status": { "conditions": [{ "type": "Ready", "status": "True" }] },
+                "status": {
+                    "conditions": [{ "type": "Ready", "status": "True" }],
+                    "podIP": dns_address(number),
+                },
             })
         };
         self.dns_nodes.iter().enumerate().map(dns_pod).chain(self.system_pods.clone()).collect()
     }
 
     pub(super) fn dns_endpoints(&self) -> Json {
-        let address = |node| json!({ "ip": "10.244.0.2", "nodeName": node });
-        json!({ "subsets": [{ "addresses": Vec::from_iter(self.dns_nodes.iter().map(address)) }] })
+        let address = |(number, node)| json!({ "ip": dns_address(number), "nodeName": node });
+        let addresses = Vec::from_iter(self.dns_nodes.iter().enumerate().map(address));
+        json!({ "subsets": [{ "addresses": addresses }] })
     }
+
+    /// Returns the pods of a namespace, without those of the workload.
+    pub(super) fn pods_in(&self, namespace: &str) -> Vec<Json> {
+        self.pods().into_iter().filter(|pod| pod["metadata"]["namespace"] == namespace).collect()
+    }
+
+    /// Connects from a host to a pod of CoreDNS.
+    pub(super) fn connect(&self, host: &str, address: &str) -> Connection {
+        let mut pods = self.dns_nodes.iter().enumerate();
+        let is_target_cut_off = pods
+            .any(|(number, node)| dns_address(number) == address && self.cut_off.contains(node));
+        if self.is_overlay_blocked || is_target_cut_off || self.cut_off.contains(host) {
+            return Connection::Failed("Connection timed out".to_owned());
+        }
+        Connection::Open
+    }
+}
+
+fn dns_address(number: usize) -> String {
+    format!("10.244.{number}.2")
 }
 
 impl Inner {

@@ -13,7 +13,8 @@ use super::problem::Problem;
 use super::view::View;
 use super::{
     cluster_checks as cluster, host_checks as host, kubeadm_reset, kubernetes_checks as kubernetes,
-    member_checks as member, node_checks, process_checks, quorum, recommendations, start_checks,
+    member_checks as member, node_checks, pod_checks, process_checks, quorum, recommendations,
+    start_checks,
 };
 
 /// How a finding affects the exit status.
@@ -243,6 +244,13 @@ pub const CHECKS: &[Check] = &[
         meaning: "Kubernetes [does not work](reference/findings.md#what-healthy-means): it lacks a \
                   ready API server, its endpoint, its controllers, its scheduler or a ready node.",
         run: node_checks::down,
+    },
+    Check {
+        name: "dns_missing",
+        severity: Failure,
+        in_plan: false,
+        meaning: "CoreDNS's Deployment or Service is gone, or it has 0 replicas.",
+        run: pod_checks::dns_missing,
     },
     Check {
         name: "kubespray_returned",
@@ -512,6 +520,35 @@ pub const CHECKS: &[Check] = &[
         meaning: "The host of such a node has a [proven \
                   fault](troubleshooting.md#find-out-why-a-node-is-not-ready).",
         run: node_checks::kubelet_cannot_run,
+    },
+    Check {
+        name: "network_add_on_not_ready",
+        severity: Warning,
+        in_plan: false,
+        meaning: "kube-proxy or a pod of the manifest `cni` is missing or not ready on a ready \
+                  node.",
+        run: pod_checks::network_pod_not_ready,
+    },
+    Check {
+        name: "pod_network_broken",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The pods of a node are [cut off](add-ons.md#check-that-pods-work).",
+        run: pod_checks::pod_network_broken,
+    },
+    Check {
+        name: "dns_not_ready",
+        severity: Warning,
+        in_plan: false,
+        meaning: "CoreDNS has no ready pod.",
+        run: pod_checks::dns_not_ready,
+    },
+    Check {
+        name: "kubelet_unreachable",
+        severity: Warning,
+        in_plan: false,
+        meaning: "The API server cannot use the kubelet of a ready node, so `kubectl logs` fails.",
+        run: pod_checks::kubelet_unreachable,
     },
     Check {
         name: "node_under_pressure",

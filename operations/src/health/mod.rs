@@ -16,6 +16,7 @@ mod new_disks;
 pub mod new_nodes;
 mod node_checks;
 mod peer_links;
+mod pod_checks;
 pub mod preflight;
 mod problem;
 mod process_checks;

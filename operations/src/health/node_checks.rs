@@ -15,7 +15,7 @@ use super::problem::Problem;
 use super::view::View;
 
 /// The most faults that a finding describes, and the most nodes that it names for each.
-const MAX_LISTED: usize = 3;
+pub(super) const MAX_LISTED: usize = 3;
 const LOGS: &str = "/var/log/pods and `journalctl -u kubelet` on the node have the full logs.";
 
 /// A part that does not work, on a node or on a Node object that Quorate does not manage.
@@ -283,7 +283,10 @@ pub(super) fn cni_missing(view: &View<'_>) -> Vec<Problem> {
     })
 }
 
-fn each_cluster(view: &View<'_>, check: impl Fn(&Kubernetes) -> Option<Problem>) -> Vec<Problem> {
+pub(super) fn each_cluster(
+    view: &View<'_>,
+    check: impl Fn(&Kubernetes) -> Option<Problem>,
+) -> Vec<Problem> {
     let problem = |cluster: &Kubernetes| {
         let mut problem = check(cluster)?;
         // Without a witness, a plan leaves it out: kubeadm has yet to run on these hosts.
@@ -330,7 +333,7 @@ fn describe(faults: &[Fault], headline: impl Fn(&str) -> String) -> Option<Strin
 }
 
 /// `a, b, c and 7 more`
-fn first_of(names: &[&str]) -> String {
+pub(super) fn first_of(names: &[&str]) -> String {
     match names.split_at_checked(MAX_LISTED) {
         None | Some((_, [])) => names.join(", "),
         Some((first, rest)) => format!("{} and {} more", first.join(", "), rest.len()),

@@ -1,10 +1,12 @@
 //! Requests to the API server of a node.
 
+pub mod add_ons;
 pub mod bindings;
 pub(crate) mod client;
 pub mod drain;
 pub(crate) mod dry_run;
 pub(crate) mod kubeconfig;
+pub mod kubelets;
 pub mod network;
 pub mod objects;
 pub(crate) mod paging;

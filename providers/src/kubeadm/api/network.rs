@@ -9,18 +9,19 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::add_ons::{AddOns, DaemonSet};
 use super::client::{self, ApiRoute, Client, get_own};
 use super::drain::cordon::{Ready, Scheduling};
 use super::request::NodeRequest;
 use super::response::{elements, object_in, why_unusable};
-use super::{drain, paging};
+use super::{drain, kubelets, paging};
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF, MANIFEST};
 use crate::kubelet::failure_log::plain;
 
 /// A kubelet may read this object, but no pod of another node. (Kubernetes, `NodeRules`)
 const DNS_ENDPOINTS: &str = "/api/v1/namespaces/kube-system/endpoints/kube-dns";
-const DNS_PORT: u16 = 53;
+pub(crate) const DNS_PORT: u16 = 53;
 /// The taint that a node keeps for a moment after it has become ready.
 const NOT_READY_TAINT: &str = "node.kubernetes.io/not-ready";
 /// The reasons for which the kubelet lets a container wait while nothing is wrong.
@@ -67,7 +68,7 @@ fn host_ip(node: &Json) -> Option<IpAddr> {
 }
 
 /// A pod of CoreDNS, or of a DaemonSet on the hosts' network, as those of a CNI and kube-proxy are.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NetworkPod {
     /// Its namespace.
     pub namespace: String,
@@ -77,6 +78,10 @@ pub struct NetworkPod {
     pub uid: String,
     /// `None` until it is scheduled.
     pub node: Option<String>,
+    /// Its IP address, as its kubelet reports it.
+    pub address: Option<IpAddr>,
+    /// The name of the DaemonSet that owns it.
+    pub daemon_set: Option<String>,
     /// True for CoreDNS.
     pub is_dns: bool,
     /// True for kube-router.
@@ -93,9 +98,11 @@ impl NetworkPod {
         let metadata = &pod["metadata"];
         let is_dns =
             metadata["namespace"] == "kube-system" && metadata["labels"]["k8s-app"] == "kube-dns";
-        let is_daemon = elements(&metadata["ownerReferences"]).any(|it| it["kind"] == "DaemonSet");
-        let serves_network = is_dns || (is_daemon && pod["spec"]["hostNetwork"] == true);
-        if !serves_network || !metadata["deletionTimestamp"].is_null() {
+        let owner = elements(&metadata["ownerReferences"]).find(|it| it["kind"] == "DaemonSet");
+        let serves_network = is_dns || (owner.is_some() && pod["spec"]["hostNetwork"] == true);
+        // Any kubelet can create a mirror pod, with any labels.
+        let is_mirror = !metadata["annotations"]["kubernetes.io/config.mirror"].is_null();
+        if !serves_network || is_mirror || !metadata["deletionTimestamp"].is_null() {
             return None;
         }
         Some(NetworkPod {
@@ -103,11 +110,19 @@ impl NetworkPod {
             name: text(&metadata["name"]),
             uid: text(&metadata["uid"]),
             node: pod["spec"]["nodeName"].as_str().map(plain),
+            address: pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok()),
+            daemon_set: owner.map(|owner| text(&owner["name"])),
             is_dns,
             enforces_policies: metadata["labels"]["k8s-app"] == "kube-router",
             is_ready: condition(pod, "Ready")["status"] == "True",
             failure: failure_of(pod),
         })
+    }
+
+    /// Returns the advice for a pod that does not work.
+    pub fn how_to_inspect(&self) -> String {
+        let NetworkPod { namespace, name, .. } = self;
+        format!("See `kubectl -n {namespace} describe pod {name}`, and the logs of that pod.")
     }
 }
 
@@ -187,6 +202,10 @@ pub(crate) enum NetworkQuery {
     State,
     /// The [`Crossing`] of the node with this name, which is the queried host.
     CrossFrom(String),
+    /// The [`AddOns`], with these DaemonSets.
+    AddOns(Vec<DaemonSet>),
+    /// The [`kubelets::UnreachableKubelet`] values among the nodes with these names.
+    Kubelets(Vec<String>),
 }
 
 impl NodeRequest for NetworkQuery {
@@ -198,6 +217,8 @@ impl NetworkQuery {
         let result = match self {
             NetworkQuery::State => json!(Network::read(caller).await),
             NetworkQuery::CrossFrom(name) => json!(cross(caller, name).await),
+            NetworkQuery::AddOns(wanted) => json!(AddOns::read(caller, wanted).await),
+            NetworkQuery::Kubelets(nodes) => json!(kubelets::find_unreachable(caller, nodes).await),
         };
         Reply::Message(result.to_string().as_bytes().into())
     }

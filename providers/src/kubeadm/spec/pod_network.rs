@@ -66,6 +66,14 @@ impl Backend {
             Backend::WireGuard => "wireguard",
         }
     }
+
+    /// Returns how the name of its network interface begins. VXLAN's ends in a number.
+    pub(crate) fn interface(self) -> &'static str {
+        match self {
+            Backend::Vxlan => "flannel.",
+            Backend::WireGuard => "flannel-wg",
+        }
+    }
 }
 
 /// Returns the `cni.hcl` that `init` writes. Without a `service_subnet`, it has kubeadm's default.

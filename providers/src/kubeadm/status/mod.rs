@@ -6,6 +6,8 @@ mod implausible;
 mod kubelet_causes;
 mod outage;
 mod outdated_proxies;
+mod pod_health;
+mod pod_traffic;
 mod removed_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +32,7 @@ use crate::kubeadm::observe::health::{
 };
 use crate::kubeadm::resource::cluster::{self, ControlPlaneAttrs};
 use crate::kubeadm::resource::external_etcd::UsedEtcd;
-use crate::kubeadm::resource::join;
+use crate::kubeadm::resource::{join, manifest};
 use crate::kubeadm::spec::certificates::{self, NodeCertificate, Renewal};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::emulation::Emulation;
@@ -42,6 +44,8 @@ use crate::pki::RenewalWindow;
 use crate::tls::LEAF_LIFETIME;
 
 pub use self::outdated_proxies::OutdatedProxy;
+pub use self::pod_health::{DaemonFault, InstalledAddOns, PodHealth};
+pub use self::pod_traffic::{BrokenNode, NetworkFault};
 pub use self::removed_nodes::RemovedNode;
 
 /// A Kubernetes cluster: the nodes that the objects of one module list.
@@ -68,6 +72,10 @@ pub struct Kubernetes {
     /// The Node objects, including those that Quorate does not manage, or why they could not be
     /// listed. `None` if no API server answers. A worker alone sees only its own.
     pub objects: Option<Result<Vec<NodeObject>, String>>,
+    /// The add-ons that Quorate has installed.
+    pub installed: InstalledAddOns,
+    /// What keeps pods from working. Only `status` asks for it.
+    pub pods: PodHealth,
 }
 
 /// A node.
@@ -112,6 +120,11 @@ impl Kubernetes {
             cluster.machines = state.machines.to_vec();
             let objects = state.objects_of(&[cluster::KIND, "systemd_service"], registry);
             cluster.outdated_proxies = OutdatedProxy::all_in(&objects, &addr.module);
+            for (manifest, object) in state.objects_of(&[manifest::KIND], registry) {
+                if manifest.module == addr.module {
+                    cluster.installed.add_manifest(&object);
+                }
+            }
             let nodes = &cluster.nodes;
             cluster.outdated_proxies.retain(|proxy| nodes.iter().any(|it| it.name == proxy.node));
         }
@@ -165,6 +178,8 @@ impl Kubernetes {
             outdated_proxies: Vec::new(),
             machines: Vec::new(),
             objects: None,
+            installed: InstalledAddOns::default(),
+            pods: PodHealth::default(),
         }
     }
 
@@ -175,6 +190,7 @@ impl Kubernetes {
             && let Ok(declared) = Declared::of(object)
         {
             self.renewal_window = declared.renewal_window();
+            self.installed.add_settings(&declared);
         }
         self.endpoints.extend(attrs::texts(object, "endpoints"));
         let listed = [ControlPlaneAttrs::of(object).nodes(), UsedEtcd::of(object).control_planes()];
@@ -222,13 +238,14 @@ impl Kubernetes {
         self
     }
 
-    /// Adds what only `status` asks for: why a node does not work, the ID of each worker, and
-    /// whether the runtime of each ready node runs. The kubelet reports a stopped runtime only
-    /// after half a minute.
+    /// Adds what only `status` asks for: why a node does not work, the ID of each worker,
+    /// whether the runtime of each ready node runs, and whether pods work. The kubelet reports a
+    /// stopped runtime only after half a minute.
     pub async fn query_for_status(mut self, look: &dyn Look) -> Kubernetes {
         join_all(self.nodes.iter_mut().map(|node| node.query_causes(look))).await;
         join_all(self.nodes.iter_mut().map(|node| node.query_runtime(look))).await;
         join_all(self.nodes.iter_mut().map(|node| node.query_machine_id(look))).await;
+        self.pods = self.query_pods(look).await;
         self
     }
 

@@ -7,6 +7,7 @@ mod left_alone;
 mod lost_state;
 mod manifests;
 mod node_plans;
+mod pods_work;
 mod pools;
 mod reboots;
 mod registration;

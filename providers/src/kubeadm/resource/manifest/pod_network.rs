@@ -169,21 +169,17 @@ impl NetworkWait {
         // CoreDNS needs the others.
         let (pod, failure) = failing.min_by_key(|(pod, _)| pod.is_dns)?;
         let why = format!("{} cannot start: {failure}", described(pod));
-        Some(advised(WaitStatus::Failing(why), &how_to_inspect(pod)))
+        Some(advised(WaitStatus::Failing(why), &pod.how_to_inspect()))
     }
 }
 
 fn pending(pod: &NetworkPod, state: &str) -> WaitStatus {
-    advised(WaitStatus::Pending(format!("{} {state}", described(pod))), &how_to_inspect(pod))
+    advised(WaitStatus::Pending(format!("{} {state}", described(pod))), &pod.how_to_inspect())
 }
 
 fn described(pod: &NetworkPod) -> String {
     let place = pod.node.as_ref().map(|node| format!(" on {node}")).unwrap_or_default();
     format!("the pod {}/{}{place}", pod.namespace, pod.name)
-}
-
-fn how_to_inspect(NetworkPod { namespace, name, .. }: &NetworkPod) -> String {
-    format!("See `kubectl -n {namespace} describe pod {name}`, and the logs of that pod.")
 }
 
 fn advised(status: WaitStatus, advice: &str) -> WaitStatus {

@@ -1,0 +1,156 @@
+//! What `status` says about DNS, the pod network and `kubectl logs` on the README's cluster.
+
+use quorate_engine::world::Reply;
+use quorate_operations::health::checks::Severity;
+use serde_json::{Value as Json, json};
+
+use super::Cluster;
+use super::shared::config;
+use crate::nodes::{finding, status};
+
+const CHECKS: [&str; 5] = [
+    "dns_missing",
+    "network_add_on_not_ready",
+    "pod_network_broken",
+    "dns_not_ready",
+    "kubelet_unreachable",
+];
+
+impl Cluster {
+    /// Returns the README's cluster, with CoreDNS on cp0 and cp1.
+    async fn with_add_ons() -> Cluster {
+        let cluster = Cluster::shared().await;
+        cluster.simulation.kubernetes(|api| api.kube_proxy = Some("1.34.1".to_owned()));
+        cluster.simulation.objects(|api| api.dns_nodes = vec!["cp0".into(), "cp1".into()]);
+        cluster
+    }
+
+    /// Makes the API answer the requests whose paths contain `part`.
+    fn answer(&self, part: &'static str, status: u16, body: &Json) {
+        let reply = Reply::Http { status, body: body.to_string().as_bytes().into() };
+        self.simulation.kubernetes(|api| api.replies.insert(0, ("cp0", part, reply)));
+    }
+
+    /// Asserts that exactly these checks of pods have a finding, and returns their text.
+    async fn pod_findings(&self, expected: &[&str]) -> String {
+        let report = status(&self.bench).await;
+        let names = report.findings.iter().map(|finding| finding.name);
+        let names: Vec<&str> = names.filter(|name| CHECKS.contains(name)).collect();
+        assert_eq!(names, expected, "{:#?}", report.findings);
+        names.iter().map(|name| finding(&report, name)).collect()
+    }
+
+    async fn assert_pod_finding(&self, check: &str, parts: &[&str]) {
+        let text = self.pod_findings(&[check]).await;
+        for part in parts {
+            assert!(text.contains(part), "{part:?} is not in:\n{text}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn cluster_without_dns_fails_unless_another_server_has_taken_over() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.pod_findings(&[]).await;
+    cluster.answer("deployments/coredns", 200, &json!({ "spec": { "replicas": 2 } }));
+    cluster.assert_pod_finding("dns_not_ready", &["describe pod coredns-0"]).await;
+    cluster.answer("deployments/coredns", 200, &json!({ "spec": { "replicas": 0 } }));
+    cluster.assert_pod_finding("dns_missing", &["has 0 replicas", "--replicas=2"]).await;
+
+    cluster.answer("deployments/coredns", 404, &Json::Null);
+    cluster.assert_pod_finding("dns_missing", &["is gone", "phase addon coredns"]).await;
+    let findings = status(&cluster.bench).await.findings;
+    assert!(findings.iter().any(|finding| finding.severity == Severity::Failure));
+
+    let subset = json!({ "addresses": [{ "ip": "10.244.0.9" }], "ports": [{ "port": 53 }] });
+    cluster.answer("/endpoints?", 200, &json!({ "items": [{ "subsets": [subset] }] }));
+    cluster.pod_findings(&[]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_query_and_skipped_add_ons_are_no_finding() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.answer("deployments/coredns", 500, &Json::Null);
+    cluster.pod_findings(&[]).await;
+
+    let cluster = Cluster::empty();
+    let skipped = "skip_phases = [\"addon\"]\nencryption_keys";
+    cluster.apply(&config(&["cp0"]).replace("encryption_keys", skipped)).await.unwrap();
+    cluster.answer("deployments/coredns", 404, &Json::Null);
+    cluster.pod_findings(&[]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_with_a_broken_pod_network_is_named_with_its_cause() {
+    const CHECK: &str = "pod_network_broken";
+    for (node, evidence) in [
+        ("cp2", "cp2: it cannot connect to CoreDNS on cp0 or cp1, although others can.\nCheck"),
+        ("cp1", "cp1: it cannot connect to CoreDNS on cp0, although others can.\nCheck"),
+    ] {
+        let cluster = Cluster::with_add_ons().await;
+        cluster.simulation.objects(|api| api.cut_off.insert(node.to_owned()));
+        let restart = format!("spec.nodeName={node}");
+        cluster.assert_pod_finding(CHECK, &[evidence, "UDP port 8472", &restart]).await;
+
+        let policy = json!({ "spec": { "podSelector": {}, "policyTypes": ["Ingress"] } });
+        cluster.answer("networkpolicies", 200, &json!({ "items": [policy] }));
+        cluster.pod_findings(&[]).await;
+    }
+
+    let cluster = Cluster::with_add_ons().await;
+    cluster.host("cp1").put("/sys/class/net/lo/mtu", 0o644, b"");
+    cluster.assert_pod_finding(CHECK, &["cp1: Flannel's network interface is missing"]).await;
+    cluster.host("cp1").put("/sys/class/net/flannel.1/mtu", 0o644, b"");
+    cluster.host("cp2").put("/proc/sys/net/ipv4/ip_forward", 0o644, b"0\n");
+    cluster.assert_pod_finding(CHECK, &["cp2: net.ipv4.ip_forward is 0"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn kube_proxy_and_the_pods_of_the_network_must_be_ready_on_ready_nodes() {
+    const CHECK: &str = "network_add_on_not_ready";
+    let cluster = Cluster::with_add_ons().await;
+    let owner = json!({ "kind": "DaemonSet", "name": "kube-flannel-ds" });
+    let waiting = json!({ "reason": "CrashLoopBackOff", "message": "back-off 5m0s" });
+    let pod = json!({
+        "metadata": { "namespace": "kube-flannel", "name": "x", "ownerReferences": [owner] },
+        "spec": { "nodeName": "cp2", "hostNetwork": true },
+        "status": { "containerStatuses": [{ "state": { "waiting": waiting } }] },
+    });
+    cluster.simulation.objects(|api| api.system_pods.push(pod));
+    let cause = "kube-flannel/x on cp2 cannot start: CrashLoopBackOff";
+    cluster.assert_pod_finding(CHECK, &[cause, "describe pod x"]).await;
+    // That node has its own finding.
+    cluster.host("cp2").unit("kubelet.service", "inactive", "enabled", &[]);
+    cluster.pod_findings(&[]).await;
+
+    cluster.answer(
+        "daemonsets/kube-proxy",
+        200,
+        &json!({ "status": { "desiredNumberScheduled": 3 } }),
+    );
+    cluster.assert_pod_finding(CHECK, &["kube-proxy has no pod on cp0, cp1."]).await;
+    cluster.answer("daemonsets/kube-proxy", 404, &Json::Null);
+    cluster.assert_pod_finding(CHECK, &["kube-proxy is gone", "phase addon kube-proxy"]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubelet_that_the_api_server_cannot_use_is_named_with_its_pending_request() {
+    const CHECK: &str = "kubelet_unreachable";
+    let cluster = Cluster::with_add_ons().await;
+    let error =
+        |message: &str| json!({ "message": format!("error trying to reach service: {message}") });
+    cluster.answer("cp2/proxy", 503, &error("dial tcp 10.0.0.8:10250: connect: no route to host"));
+    cluster.assert_pod_finding(CHECK, &["pods on cp2.", "no route to host", "port 10250"]).await;
+    cluster.answer("cp2/proxy", 503, &error("x509: certificate signed by unknown authority"));
+    cluster.assert_pod_finding(CHECK, &["`kubelet-certificate-authority`"]).await;
+
+    cluster.answer("cp2/proxy", 503, &error("remote error: tls: internal error"));
+    let request = |name: &str, user: &str, time: &str| json!({ "metadata": { "name": name, "creationTimestamp": time }, "spec": { "username": user } });
+    let items = [
+        request("csr-old", "system:node:cp2", "2027-01-01T00:00:00Z"),
+        request("csr-new", "system:node:cp2", "2027-01-02T00:00:00Z"),
+        request("csr-eve", "eve", "2027-01-03T00:00:00Z"),
+    ];
+    cluster.answer("certificatesigningrequests", 200, &json!({ "items": items }));
+    cluster.assert_pod_finding(CHECK, &["nobody has approved csr-new", "needs an approver"]).await;
+}
