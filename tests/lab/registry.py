@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Serves images as a registry would, whatever the domain in their names. Accepts no uploads."""
 import argparse
+import base64
 import hashlib
 import http.server
 import json
@@ -11,6 +12,7 @@ import tarfile
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
 CONFIG = "application/vnd.oci.image.config.v1+json"
 LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
+TOKEN = "of-the-lab"
 
 
 class Images:
@@ -38,11 +40,27 @@ class Images:
             self.manifests[name.split("/", 1)[1]] = digest
 
 
-def handler(images, withheld):
+def handler(images, withheld, login: str | None, realm: str | None):
+    password = login and "Basic " + base64.b64encode(login.encode()).decode()
+    admitted = f"Bearer {TOKEN}" if realm else password
+    challenge = f'Bearer realm="{realm}",service="lab"' if realm else 'Basic realm="lab"'
+
     class Handler(http.server.BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"
 
+        def respond(self, status: int, body: bytes) -> bytes:
+            self.send_response(status)
+            self.send_header("WWW-Authenticate", challenge)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            return body
+
         def do_HEAD(self):
+            authorization = self.headers["Authorization"]
+            if self.path.startswith("/token") and authorization == password:
+                return self.respond(200, json.dumps({"token": TOKEN}).encode())
+            if login and authorization != admitted:
+                return self.respond(401, b"")
             path = self.path.split("?")[0].removeprefix("/v2/")
             repository, kind, reference = path.rsplit("/", 2)
             name = f"{repository}:{reference}"
@@ -70,11 +88,15 @@ def main():
     parser.add_argument("--tls", nargs=2, metavar=("CERTIFICATE", "KEY"))
     parser.add_argument("--withheld", type=pathlib.Path, default="/dev/null",
                         help="a file, read for each request, with a REPOSITORY:TAG on each line")
+    parser.add_argument("--login", metavar="USER:PASSWORD", help="what every pull requires")
+    parser.add_argument("--tokens", action="store_true",
+                        help="exchange that login for a token, as Docker Hub and Harbor do")
     args = parser.parse_args()
     images = Images()
+    realm = f"https://{args.address}:{args.port}/token" if args.tokens else None
     # It listens first, so that an early client waits and does not fail.
     server = http.server.ThreadingHTTPServer(
-        (args.address, args.port), handler(images, args.withheld))
+        (args.address, args.port), handler(images, args.withheld, args.login, realm))
     for archive in args.archives:
         images.add_archive(archive)
     if args.tls:

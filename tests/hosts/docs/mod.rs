@@ -9,6 +9,7 @@
 //! pages that are generated from tests.
 
 mod access_kubernetes;
+mod add_ons_kubernetes;
 mod adopted_kubernetes;
 mod adoption;
 mod backups;

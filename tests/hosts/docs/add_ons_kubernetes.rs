@@ -1,0 +1,190 @@
+//! Whether the README's cluster is ready for pods: its registries, its runtime, its DNS and its pod
+//! network.
+
+use std::fs;
+use std::process::{Child, Stdio};
+
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+
+use super::reader::{assert_contains, script};
+use super::shared_cluster::{Layout, SharedCluster, directory};
+use crate::kubernetes::until;
+use crate::{judge, lab};
+
+const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
+const OPERATOR: &str = "10.77.0.1";
+const APPLY: &str = "quorate apply -auto-approve";
+
+/// A registry on the operator's machine, with the login `ada:hunter2` and a private CA.
+struct Registry(Child);
+
+impl Registry {
+    /// Writes that CA into the configuration's directory, and the servers' certificate beside it.
+    fn write_certificates() {
+        let mut ca = CertificateParams::default();
+        ca.distinguished_name.push(DnType::CommonName, "registry-ca");
+        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = CertifiedIssuer::self_signed(ca, KeyPair::generate().unwrap()).unwrap();
+        let key = KeyPair::generate().unwrap();
+        let server = CertificateParams::new([OPERATOR.to_owned()]).unwrap();
+        let server = server.signed_by(&key, &ca).unwrap();
+        fs::write(directory().join("work/registry-ca.crt"), ca.pem()).unwrap();
+        fs::write(directory().join("registry.crt"), server.pem()).unwrap();
+        fs::write(directory().join("registry.key"), key.serialize_pem()).unwrap();
+    }
+
+    fn start(port: &str, options: &[&str]) -> Registry {
+        let images = script("addons", &[&lab::env("LAB_KUBERNETES")]);
+        let mut command =
+            lab::operator(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/lab/registry.py"));
+        command.arg(format!("{}/busybox.tar", images.trim())).args([OPERATOR, port]);
+        command
+            .arg("--tls")
+            .args(["crt", "key"].map(|it| directory().join(format!("registry.{it}"))));
+        command.args(["--login", "ada:hunter2"]).args(options).stderr(Stdio::null());
+        Registry(command.spawn().unwrap())
+    }
+}
+
+impl Drop for Registry {
+    fn drop(&mut self) {
+        self.0.kill().unwrap();
+        self.0.wait().unwrap();
+    }
+}
+
+fn declare_registries(cluster: &SharedCluster, password: &str) {
+    let access = format!(
+        r#"{{ ca_certificate_pem = file("registry-ca.crt"), username = "ada", password = {password:?} }}"#
+    );
+    let registries = format!(
+        r#"registries = {{
+             "{OPERATOR}:5443" = {access}
+             "{OPERATOR}:5444" = {access}
+             "images.example" = {{ mirrors = ["https://{OPERATOR}:5444"] }}
+           }}"#
+    );
+    cluster.reader.configure("preparation", &registries);
+}
+
+fn assert_pod_starts_from(registry: &str) {
+    let spec = r#"{"spec": {"nodeName": "cp0", "terminationGracePeriodSeconds": 1}}"#;
+    judge::kubectl(&format!(
+        "run pulled --image={registry}/busybox:1 --image-pull-policy=Always --overrides='{spec}' \
+         --command -- sleep 600"
+    ));
+    judge::kubectl("wait pod pulled --for=condition=Ready --timeout=120s");
+    judge::kubectl("delete pod pulled");
+}
+
+fn runtime_processes() -> [String; 3] {
+    HOSTS.map(|host| lab::on(host, "systemctl show --value -p MainPID containerd"))
+}
+
+fn pods_start_from_private_registries(cluster: &mut SharedCluster) {
+    Registry::write_certificates();
+    let _servers = [Registry::start("5443", &[]), Registry::start("5444", &["--tokens"])];
+    let processes = runtime_processes();
+    declare_registries(cluster, "hunter2");
+    println!("{}", cluster.reader.run(APPLY));
+    assert_pod_starts_from(&format!("{OPERATOR}:5443"));
+    assert_pod_starts_from("images.example");
+    assert_eq!(lab::on("h1", "find /etc/containerd/certs.d -type f -perm /077"), "");
+
+    declare_registries(cluster, "mistyped");
+    let failed = cluster.reader.run_expecting(APPLY, 3);
+    println!("{failed}");
+    assert_contains(&failed, "401 Unauthorized");
+    declare_registries(cluster, "hunter2");
+    cluster.reader.run("quorate plan -detailed-exitcode && ! grep -r hunter2 quorate.state.json*");
+    assert_eq!(runtime_processes(), processes);
+}
+
+fn broken_drop_in_is_rolled_back_on_the_first_node(cluster: &mut SharedCluster) {
+    let declare = |setting: &str| {
+        let text = format!("version = 3\n[plugins.'io.containerd.cri.v1.images']\n{setting}");
+        cluster
+            .reader
+            .configure("preparation", &format!("runtime_drop_ins = {{ own = {text:?} }}"));
+    };
+    let [_, untouched @ ..] = runtime_processes();
+    declare("snapshotter = 'mistyped'");
+    let failed = cluster.reader.run_expecting(APPLY, 3);
+    println!("{failed}");
+    assert_contains(&failed, "rolled back");
+    assert_eq!(runtime_processes()[1..], untouched);
+    assert!(!lab::succeeds_on("h1", "test -e /etc/containerd/conf.d/quorate-own.toml"));
+
+    declare("stats_collect_period = 11");
+    cluster.reader.run(APPLY);
+    lab::on("h3", "/usr/local/bin/containerd config dump | grep 'stats_collect_period = 11'");
+}
+
+/// Returns the output of `status`, or nothing if it has no finding about pods.
+fn pod_findings(cluster: &SharedCluster) -> String {
+    let output = cluster.reader.run("quorate status || true");
+    let summaries = ["has no DNS", "CoreDNS is not", "Pod network is", "add-on is", "a kubelet"];
+    if summaries.iter().any(|summary| output.contains(summary)) { output } else { String::new() }
+}
+
+fn until_pods_work(cluster: &SharedCluster) {
+    until("status has no finding about pods", || pod_findings(cluster).is_empty());
+}
+
+fn assert_finding(cluster: &SharedCluster, text: &str) {
+    let findings = pod_findings(cluster);
+    println!("{findings}");
+    assert_contains(&findings, text);
+}
+
+fn status_names_a_missing_dns(cluster: &mut SharedCluster) {
+    until_pods_work(cluster);
+    judge::kubectl("-n kube-system delete deployment coredns --cascade=foreground");
+    let status = cluster.reader.run_expecting("quorate status", 3);
+    println!("{status}");
+    assert_contains(&status, "Kubernetes has no DNS");
+    let advice = status.lines().map(|line| line.trim_start_matches(['│', ' ']));
+    let commands =
+        advice.filter(|line| line.starts_with("kubectl ") || line.starts_with("kubeadm "));
+    lab::on("h1", &Vec::from_iter(commands).join(" && "));
+    judge::kubectl("-n kube-system rollout status deployment coredns --timeout=180s");
+    until_pods_work(cluster);
+}
+
+fn status_names_a_node_without_a_pod_network(cluster: &mut SharedCluster) {
+    until_pods_work(cluster);
+    let rules = "add table inet fault
+        add chain inet fault input { type filter hook input priority 0; }
+        add rule inet fault input udp dport 8472 drop
+        add rule inet fault input tcp dport 10250 reject with tcp reset";
+    lab::on("h3", &format!("nft '{rules}'"));
+    assert_finding(cluster, "cp2: it cannot connect to CoreDNS");
+    assert_finding(cluster, "fail for pods on cp2");
+    lab::on("h3", "nft delete table inet fault");
+
+    lab::on("h3", "echo 0 > /proc/sys/net/ipv4/ip_forward");
+    assert_finding(cluster, "cp2: net.ipv4.ip_forward is 0");
+    cluster.reader.run(APPLY);
+
+    // Flannel would create its interface again at once.
+    lab::on("h3", "kill -STOP $(pgrep -x flanneld) && ip link delete flannel.1");
+    assert_finding(cluster, "cp2: Flannel's network interface is missing");
+    judge::kubectl(
+        "-n kube-flannel delete pod -l app=flannel --field-selector spec.nodeName=cp2 --now",
+    );
+    until_pods_work(cluster);
+}
+
+#[test]
+#[ignore = "needs the lab"]
+fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
+    SharedCluster::run_rows(
+        &Layout::readme(),
+        &[
+            ("registries", pods_start_from_private_registries),
+            ("pod network", status_names_a_node_without_a_pod_network),
+            ("dns", status_names_a_missing_dns),
+            ("drop-in", broken_drop_in_is_rolled_back_on_the_first_node),
+        ],
+    );
+}
