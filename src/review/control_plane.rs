@@ -6,6 +6,7 @@ use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
 use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain, NodeReport};
+use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
@@ -39,6 +40,9 @@ pub struct KubernetesSummary {
     /// True if any pod may be evicted.
     #[serde(skip)]
     has_drains: bool,
+    /// True if a manifest gives the cluster new or changed objects.
+    #[serde(skip)]
+    applies_manifest: bool,
     /// What does not serve meanwhile, if anything.
     pub downtime: Option<String>,
 }
@@ -106,6 +110,7 @@ impl KubernetesSummary {
                 nodes,
                 has_turns: order.iter().any(|turn| turn.action != MachineAction::Join),
                 has_drains: order.iter().any(evicts_pods),
+                applies_manifest: own.iter().copied().any(applies_manifest),
             });
         }
         summaries
@@ -124,6 +129,7 @@ impl KubernetesSummary {
             nodes: Vec::new(),
             has_turns: true,
             has_drains,
+            applies_manifest: false,
             downtime,
         }
     }
@@ -147,6 +153,15 @@ impl KubernetesSummary {
 
     /// Returns its line in the field `Downtime`, unless nothing changes for a running cluster.
     pub fn downtime_line(&self) -> Option<String> {
+        let line = self.downtime_of_nodes()?;
+        if !self.applies_manifest || self.is_new() {
+            return Some(line);
+        }
+        // A second pod network, for example, cuts off every new pod.
+        Some(format!("{line}. Unknown for pods: Quorate cannot tell what a manifest does to them"))
+    }
+
+    fn downtime_of_nodes(&self) -> Option<String> {
         match &self.downtime {
             Some(downtime) => Some(downtime.clone()),
             None if self.changes.is_empty() || self.is_new() => None,
@@ -166,6 +181,10 @@ impl KubernetesSummary {
     pub fn name(&self) -> &str {
         &self.name
     }
+}
+
+fn applies_manifest(object: &PlannedObject) -> bool {
+    object.change.steps().into_iter().any(|step| manifest::applied_by(step).is_some())
 }
 
 /// Says what does not serve during the changes, if anything.
