@@ -3,6 +3,7 @@
 pub mod connections;
 pub(crate) mod drop_ins;
 mod existing_keys;
+pub(crate) mod kubelet_certificates;
 pub mod machine;
 pub mod registries;
 pub mod resolver;

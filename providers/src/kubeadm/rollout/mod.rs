@@ -45,7 +45,7 @@ use self::survey::{NodeSurvey, Nodes};
 use self::turns::KubernetesRollout;
 use self::workers::Workers;
 use crate::host::node_programs::effects_of;
-use crate::kubeadm::checks::drop_ins;
+use crate::kubeadm::checks::{drop_ins, kubelet_certificates};
 use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::resource::{manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
@@ -217,6 +217,7 @@ impl<'a> RolloutPlanner<'a> {
         let lost_programs = self.check_required_programs();
         self.result.errors.extend(lost_programs);
         self.result.errors.extend(drop_ins::refusal(self.plan));
+        self.result.warnings.extend(kubelet_certificates::warnings(self.plan));
         self.result.prerequisites.extend(preparation::prerequisites(self.plan));
         self.result.contained = self.contained_jobs();
         self.form_rounds();

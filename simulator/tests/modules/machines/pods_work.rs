@@ -154,3 +154,32 @@ async fn kubelet_that_the_api_server_cannot_use_is_named_with_its_pending_reques
     cluster.answer("certificatesigningrequests", 200, &json!({ "items": items }));
     cluster.assert_pod_finding(CHECK, &["nobody has approved csr-new", "needs an approver"]).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn plan_names_the_settings_that_break_kubectl_logs() {
+    let cluster = Cluster::shared().await;
+    let plain = config(&["cp0", "cp1", "cp2"]);
+    let bootstrap = |hcl: &str| {
+        hcl.replace("tlsCipherSuites =", "serverTLSBootstrap = true\ntlsCipherSuites =")
+    };
+    let flag = "kubelet-certificate-authority = \"/etc/kubernetes/pki/ca.crt\"";
+    let verifying = plain.replace("audit-log-maxage ", &format!("{flag}\naudit-log-maxage "));
+    for (hcl, needs_approver, rejects) in [
+        (plain.clone(), false, false),
+        (bootstrap(&plain), true, false),
+        (verifying.clone(), false, true),
+        (bootstrap(&verifying), true, false),
+    ] {
+        let warnings = cluster.warnings(&hcl).await.unwrap();
+        assert_eq!(warnings.contains("nothing there approves"), needs_approver, "{warnings}");
+        assert_eq!(warnings.contains("reject a kubelet"), rejects, "{warnings}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_reserve_a_share_for_etcd_and_the_kubelet() {
+    let cluster = Cluster::shared().await;
+    let world = cluster.host("cp1").world().clone();
+    let settings = world.text("/var/lib/kubelet/config.yaml").unwrap();
+    assert!(settings.contains("systemReserved") && settings.contains("kubeReserved"), "{settings}");
+}
