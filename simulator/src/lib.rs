@@ -763,6 +763,9 @@ impl ServiceSimulator for Simulation {
             if let Ok(request) = SetBinding::deserialize(&call["SetBinding"]) {
                 return self.inner().kubernetes.objects.set_binding(request);
             }
+            if let Some(node) = call["RestartFlannel"].as_str() {
+                self.inner().kubernetes.objects.cut_off.remove(node);
+            }
             if call.get("SpreadDns").is_some() {
                 self.inner().spread_dns();
             }

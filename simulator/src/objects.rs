@@ -38,7 +38,8 @@ pub struct Objects {
     pub system_pods: Vec<Json>,
     /// True if a firewall drops the packets between pods on different nodes.
     pub is_overlay_blocked: bool,
-    /// The nodes, with hosts of the same name, that no packet of a pod reaches or leaves.
+    /// The nodes, with hosts of the same name, that no packet of a pod reaches or leaves until
+    /// their Flannel restarts.
     pub cut_off: BTreeSet<String>,
 }
 

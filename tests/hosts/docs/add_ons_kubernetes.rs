@@ -175,6 +175,13 @@ fn status_names_a_node_without_a_pod_network(cluster: &mut SharedCluster) {
     until_pods_work(cluster);
 }
 
+fn deleted_node_gets_its_pod_network_back(cluster: &mut SharedCluster) {
+    judge::kubectl("delete node cp2");
+    println!("{}", cluster.reader.run(APPLY));
+    assert!(!pod_findings(cluster).contains("Pod network is"));
+    until_pods_work(cluster);
+}
+
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
@@ -184,6 +191,7 @@ fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
             ("registries", pods_start_from_private_registries),
             ("pod network", status_names_a_node_without_a_pod_network),
             ("dns", status_names_a_missing_dns),
+            ("deleted node", deleted_node_gets_its_pod_network_back),
             ("drop-in", broken_drop_in_is_rolled_back_on_the_first_node),
         ],
     );

@@ -35,6 +35,11 @@ impl DaemonSet {
         DaemonSet { namespace: SYSTEM_NAMESPACE.to_owned(), name: "kube-proxy".to_owned() }
     }
 
+    /// Returns Flannel, as `init` and its authors name it.
+    pub(crate) fn flannel() -> DaemonSet {
+        DaemonSet { namespace: "kube-flannel".to_owned(), name: "kube-flannel-ds".to_owned() }
+    }
+
     /// Returns those among the objects of a pod network that run on the hosts' own network.
     pub(crate) fn all_in(objects: &[Object]) -> Vec<DaemonSet> {
         let serves_network = |object: &&Object| {
@@ -171,7 +176,10 @@ async fn read_coverage(
     Ok(found)
 }
 
-async fn read_pods(caller: &Caller, wanted: &[DaemonSet]) -> Result<Vec<NetworkPod>, String> {
+pub(super) async fn read_pods(
+    caller: &Caller,
+    wanted: &[DaemonSet],
+) -> Result<Vec<NetworkPod>, String> {
     let namespaces = wanted.iter().map(|daemon_set| daemon_set.namespace.as_str());
     let mut pods = Vec::new();
     for namespace in namespaces.chain([SYSTEM_NAMESPACE]).collect::<BTreeSet<&str>>() {

@@ -9,7 +9,7 @@ use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
-use super::add_ons::{AddOns, DaemonSet};
+use super::add_ons::{self, AddOns, DaemonSet};
 use super::client::{self, ApiRoute, Client, get_own};
 use super::drain::cordon::{Ready, Scheduling};
 use super::request::NodeRequest;
@@ -276,6 +276,36 @@ async fn evict_crowded_pod(caller: &Caller) -> Result<(), String> {
     let Some(pod) = network.crowded_dns_pod() else { return Ok(()) };
     let client = Client::of(caller).await.map_err(|error| error.detail)??;
     drain::evict(&client, &pod.namespace, &pod.name, &pod.uid).await
+}
+
+/// Evicts Flannel's pod from the node with this name, if there is one. Its DaemonSet replaces it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct RestartFlannel(pub String);
+
+impl NodeRequest for RestartFlannel {
+    const NAME: &str = "RestartFlannel";
+}
+
+impl RestartFlannel {
+    pub async fn run(&self, caller: &Caller) -> Result<Reply, WorldError> {
+        self.evict(caller).await.map(|()| Reply::Done).map_err(|why| {
+            let node = &self.0;
+            let detail = format!("The pods on {node} may have no network: {why}.");
+            let help = format!(
+                "Run `kubectl -n kube-flannel delete pod --field-selector spec.nodeName={node}`."
+            );
+            error::world("Cannot restart Flannel", detail, help)
+        })
+    }
+
+    async fn evict(&self, caller: &Caller) -> Result<(), String> {
+        let flannel = DaemonSet::flannel();
+        let pods = add_ons::read_pods(caller, std::slice::from_ref(&flannel)).await?;
+        let is_own = |pod: &&NetworkPod| flannel.owns(pod) && pod.node.as_ref() == Some(&self.0);
+        let Some(pod) = pods.iter().find(is_own) else { return Ok(()) };
+        let client = Client::of(caller).await.map_err(|error| error.detail)??;
+        drain::evict(&client, &pod.namespace, &pod.name, &pod.uid).await
+    }
 }
 
 #[cfg(test)]

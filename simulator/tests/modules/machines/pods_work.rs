@@ -4,8 +4,8 @@ use quorate_engine::world::Reply;
 use quorate_operations::health::checks::Severity;
 use serde_json::{Value as Json, json};
 
-use super::Cluster;
 use super::shared::config;
+use super::{Cluster, assert_fails};
 use crate::nodes::{finding, status};
 
 const CHECKS: [&str; 5] = [
@@ -182,4 +182,20 @@ async fn nodes_reserve_a_share_for_etcd_and_the_kubelet() {
     let world = cluster.host("cp1").world().clone();
     let settings = world.text("/var/lib/kubelet/config.yaml").unwrap();
     assert!(settings.contains("systemReserved") && settings.contains("kubeReserved"), "{settings}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn node_that_registers_again_gets_its_pod_network_back_or_the_apply_fails() {
+    let hcl = config(&["cp0", "cp1", "cp2"]);
+    let cluster = Cluster::with_add_ons().await;
+    cluster.simulation.kubernetes(|api| api.delete_node("cp2"));
+    cluster.simulation.objects(|api| api.cut_off.insert("cp2".to_owned()));
+    cluster.apply(&hcl).await.unwrap();
+    cluster.pod_findings(&[]).await;
+
+    cluster.simulation.kubernetes(|api| api.delete_node("cp2"));
+    cluster.simulation.objects(|api| api.is_overlay_blocked = true);
+    assert_fails(cluster.apply(&hcl).await, &["cannot connect to CoreDNS on cp0"]);
+    // The failure holds up no later run.
+    cluster.apply(&hcl).await.unwrap();
 }

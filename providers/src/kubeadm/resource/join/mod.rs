@@ -7,6 +7,7 @@
 //! That node must already have the etcd CA certificate and its own etcd client certificate.
 
 mod discovery;
+mod pod_network;
 pub(crate) mod registered;
 mod rejoin;
 mod reregistration;
@@ -302,6 +303,8 @@ pub(crate) enum JoinWait {
     NotReady,
     /// The kubelet has created its Node object.
     Registered,
+    /// The node with this name reaches a pod on another node.
+    PodNetwork(String),
 }
 
 /// Evaluates a [`JoinWait`].
@@ -310,6 +313,7 @@ pub(crate) fn wait_status(wait: JoinWait, replies: &[Reply]) -> WaitStatus {
         JoinWait::HasFlags => registered::status(replies),
         JoinWait::NotReady => rejoin::status(replies),
         JoinWait::Registered => reregistration::status(replies),
+        JoinWait::PodNetwork(name) => pod_network::status(&name, replies),
     }
 }
 

@@ -10,8 +10,8 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{Planned, WaitStatus};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
 
-use super::JoinWait;
 use super::registered::Registered;
+use super::{JoinWait, pod_network};
 use crate::host::{steps, unit};
 use crate::kube_formats::node_marks::{self, NodeMarks};
 use crate::kube_formats::taint::TaintChange;
@@ -75,6 +75,7 @@ impl Registered<'_> {
             node::follow_pod_range(host, name),
             Step::on(via, mark),
         ]);
+        planned.steps.extend(pod_network::steps(&self.node, via));
         planned.notes.push(format!("register {name} again, which restarts its kubelet"));
         planned.warnings.push(is_new_object(name));
     }
