@@ -80,7 +80,7 @@ waits! {
         Setup(node::SetupWait),
 
         // The turn of a running node.
-        Drain(drain::Drained),
+        Drain(drain::DrainWait),
         InEffect(in_effect::InEffect),
         NodeChange(node_config::waits::NodeWait),
         NodeHealth(gate::KubernetesWorks),
@@ -117,7 +117,7 @@ pub(crate) fn status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatu
         Wait::PodNetwork(wait) => pod_network::status(&wait, replies),
         Wait::Setup(wait) => node::status(wait, replies),
 
-        Wait::Drain(drain::Drained) => drain::status(replies),
+        Wait::Drain(wait) => drain::status(&wait, replies),
         Wait::InEffect(in_effect::InEffect) => in_effect::status(replies),
         Wait::NodeChange(wait) => node_config::waits::status(wait, step, replies),
         Wait::NodeHealth(wait) => gate::status(&wait, replies),
@@ -163,8 +163,8 @@ mod tests {
 
     #[test]
     fn condition_converts_back_only_to_its_own_subject() {
-        let condition = WaitCondition::from(drain::Drained);
-        assert!(drain::Drained::try_from(&condition).is_ok());
+        let condition = WaitCondition::from(drain::DrainWait::Drained);
+        assert!(drain::DrainWait::try_from(&condition).is_ok());
         assert!(startup::CouldStartAgain::try_from(&condition).is_err());
     }
 }

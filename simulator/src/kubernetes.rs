@@ -296,7 +296,7 @@ impl Inner {
         response(status, &Json::Null)
     }
 
-    fn read_api(&self, path: &str) -> Reply {
+    pub(super) fn read_api(&self, path: &str) -> Reply {
         if path == "/metrics" {
             return Reply::Http {
                 status: 200,
@@ -311,6 +311,11 @@ impl Inner {
             [name, "nodes", ..] => {
                 let nodes = self.selected_node_objects(|other| other == name);
                 nodes.into_iter().find(|node| node["metadata"]["name"] == name)
+            }
+            ["pods", "default", "namespaces", ..] => Some(json!({ "items": self.workload.pods() })),
+            [name, "statefulsets", "default", ..] => self.workload.apps.controller_object(name),
+            ["persistentvolumes", ..] => {
+                Some(json!({ "items": self.workload.apps.volume_objects() }))
             }
             ["pods", namespace, "namespaces", ..] => {
                 Some(json!({ "items": self.kubernetes.objects.pods_in(namespace) }))
@@ -466,7 +471,7 @@ fn ready_pod((name, _): &(&str, u16)) -> Json {
     json!({ "status": { "containerStatuses": [{ "name": name, "ready": true }] } })
 }
 
-fn response(status: u16, object: &Json) -> Reply {
+pub(super) fn response(status: u16, object: &Json) -> Reply {
     let mut body = object.to_string().into_bytes();
     body.truncate(BODY_LIMIT);
     Reply::Http { status, body: body.into() }

@@ -8,6 +8,7 @@
 mod access;
 mod api_proxy;
 mod api_servers;
+mod apps;
 mod auth;
 mod data;
 mod events;
@@ -60,6 +61,7 @@ use self::trust::{Clocks, Side, TlsFiles};
 
 pub use self::access::FOREIGN_BINARY;
 pub use self::api_servers::{API_SERVER, api_server_manifest};
+pub use self::apps::{App, Apps, Placement};
 pub use self::auth::unknown_user_denials;
 pub use self::data::revision;
 pub use self::events::SwappedField;
@@ -673,6 +675,7 @@ impl ServiceSimulator for Simulation {
         inner.stop(host, world);
         inner.start(host, world);
         inner.sync(host, world);
+        inner.run_controllers();
     }
 
     fn answer(&self, host: &str, world: &World, query: &Query) -> Option<Reply> {
@@ -755,7 +758,7 @@ impl ServiceSimulator for Simulation {
     fn change(&self, world: &mut World, request: &Json) -> Result<(), String> {
         if let Some(call) = request.get("api_server") {
             if let Ok(change) = NodeEdit::deserialize(&call["ChangeNode"]) {
-                return self.inner().change_node(&change);
+                return self.change_node(&change);
             }
             if let Ok(request) = ApplyObject::deserialize(&call["ApplyObject"]) {
                 return self.inner().kubernetes.objects.apply(&request);

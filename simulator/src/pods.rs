@@ -4,12 +4,16 @@
 //! runs without its CRI plugin with `no-cri`.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
-use quorate_engine::world::{Requirement, StartRequirement};
-use quorate_providers::kubeadm::api::drain::NodeEdit;
+use quorate_engine::world::{Reply, Requirement, StartRequirement, WorldError};
+use quorate_providers::kubeadm::api::drain::{ApiServer, Claims, NodeEdit};
 use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 
+use super::apps::{Apps, NodeState};
+use super::kubernetes::response;
 use super::{Inner, Simulation};
 
 /// The configuration of containerd.
@@ -23,6 +27,9 @@ pub struct Workload {
     pub is_budget_exhausted: bool,
     /// The pods that have stopped with their node, although they could have been evicted.
     pub stopped_undrained: Vec<String>,
+    /// The apps, whose pods have a life cycle.
+    pub apps: Apps,
+    /// The other pods. An evicted one is gone, or ready on another node, at once.
     pods: Vec<Json>,
     /// The Node objects that a client has updated, by name.
     updated_nodes: BTreeMap<String, Json>,
@@ -45,11 +52,12 @@ impl Workload {
         let mut pod = json!({
             "metadata": { "namespace": "default", "name": name, "uid": name },
             "spec": { "nodeName": node },
-            "status": { "phase": "Running" },
+            "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] },
         });
         if let Some(kind) = controller {
             pod["metadata"]["labels"] = json!({ "owner": kind });
-            pod["metadata"]["ownerReferences"] = json!([{ "kind": kind, "controller": true }]);
+            let owner = json!({ "kind": kind, "name": "web", "controller": true });
+            pod["metadata"]["ownerReferences"] = json!([owner]);
         } else {
             pod["spec"]["volumes"] = json!([{ "emptyDir": {} }]);
         }
@@ -71,7 +79,14 @@ impl Workload {
 
     /// Returns the pods of a node.
     pub fn pods_on(&self, node: &str) -> Vec<Json> {
-        self.pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).cloned().collect()
+        let mut pods = self.apps.pod_objects();
+        pods.retain(|pod| pod["spec"]["nodeName"] == node);
+        pods.extend(self.pods.iter().filter(|pod| pod["spec"]["nodeName"] == node).cloned());
+        pods
+    }
+
+    pub(super) fn pods(&self) -> Vec<Json> {
+        [self.apps.pod_objects(), self.pods.clone()].concat()
     }
 
     /// Cordons a node, as `kubectl cordon` does.
@@ -117,11 +132,12 @@ impl Workload {
     }
 
     pub(super) fn page_of_budgets(&self) -> Json {
-        json!({ "items": [{
+        let web = json!({
             "metadata": { "namespace": "default", "name": "web" },
             "spec": { "selector": { "matchLabels": { "owner": "ReplicaSet" } } },
             "status": { "disruptionsAllowed": u8::from(!self.is_budget_exhausted) },
-        }] })
+        });
+        json!({ "items": Vec::from_iter(self.apps.budget_objects().chain([web])) })
     }
 
     /// Follows a command on the machine of a node.
@@ -140,6 +156,7 @@ impl Workload {
     }
 
     pub(super) fn record_stop(&mut self, node: &str) {
+        self.apps.stop_node(node);
         for pod in self.pods_on(node) {
             if pod["metadata"]["labels"]["owner"] != "DaemonSet" {
                 self.stopped_undrained.extend(pod["metadata"]["name"].as_str().map(str::to_owned));
@@ -170,42 +187,93 @@ impl Workload {
         }
     }
 
-    fn evict(&mut self, uid: &str, destination: &Json) {
+    /// Returns false if a budget refuses the eviction.
+    fn evict(&mut self, uid: &str, destination: Option<&str>) -> bool {
         let Some(index) = self.pods.iter().position(|pod| pod["metadata"]["uid"] == uid) else {
-            return;
+            return self.apps.evict(uid);
         };
         if self.pods[index]["metadata"]["labels"]["owner"] != "ReplicaSet" {
             self.pods.remove(index);
-        } else if !self.is_budget_exhausted {
-            self.pods[index]["spec"]["nodeName"] = destination.clone();
+        } else if self.is_budget_exhausted {
+            return false;
+        } else {
+            self.pods[index]["spec"]["nodeName"] = json!(destination);
         }
+        true
     }
 }
 
 impl Inner {
-    /// Updates a Node object as the real client does, and evicts the pods that it would.
-    pub(super) fn change_node(&mut self, change: &NodeEdit) -> Result<(), String> {
-        if !self.api_servers.keys().any(|host| self.is_served(host)) {
+    /// Lets the controllers of the apps and the scheduler catch up.
+    pub(super) fn run_controllers(&mut self) {
+        if !self.workload.apps.is_empty() {
+            let nodes = self.node_states();
+            self.workload.apps.reconcile(&nodes);
+        }
+    }
+
+    fn node_states(&self) -> Vec<NodeState> {
+        let state = |node: &Json| {
+            let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+            let ready = conditions.find(|condition| condition["type"] == "Ready");
+            NodeState {
+                name: node["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+                is_ready: ready.is_some_and(|condition| condition["status"] == "True"),
+                takes_pods: node["spec"]["unschedulable"] != true
+                    && node["spec"]["taints"][0].is_null(),
+            }
+        };
+        self.node_objects().iter().map(state).collect()
+    }
+}
+
+impl Simulation {
+    /// Runs the real client against the simulated API server, which answers at once. So no other
+    /// drain can run between its requests.
+    pub(super) fn change_node(&self, change: &NodeEdit) -> Result<(), String> {
+        let inner = self.inner();
+        if !inner.api_servers.keys().any(|host| inner.is_served(host)) {
             return Err("the API server is unreachable".to_owned());
         }
-        let name = change.node();
-        let (mut own, others): (Vec<Json>, Vec<Json>) =
-            self.node_objects().into_iter().partition(|node| node["metadata"]["name"] == name);
-        let Some(mut node) = own.pop() else { return Ok(()) };
-        let takes_pods = |node: &Json| {
-            node["spec"]["unschedulable"] != true && node["spec"]["taints"][0].is_null()
-        };
-        let destination = others.into_iter().find(takes_pods).unwrap_or_default();
-        for pod in change.edit(&mut node, &self.workload.pods_on(name)) {
-            self.workload.evict(&pod.uid, &destination["metadata"]["name"]);
+        drop(inner);
+        let claims = Claims::default();
+        let mut attempt = pin!(change.attempt(self, &claims));
+        loop {
+            let mut context = Context::from_waker(Waker::noop());
+            if let Poll::Ready(result) = attempt.as_mut().poll(&mut context) {
+                return result;
+            }
         }
+    }
+}
+
+impl ApiServer for Simulation {
+    async fn get(&self, path: String) -> Result<Reply, WorldError> {
+        let mut inner = self.inner();
+        inner.run_controllers();
+        Ok(inner.read_api(&path))
+    }
+
+    /// Updates a Node.
+    async fn put(&self, _: &str, node: &Json) -> Result<Reply, String> {
+        let mut inner = self.inner();
+        let name = node["metadata"]["name"].as_str().unwrap_or_default();
         if node["metadata"]["labels"].get("node-role.kubernetes.io/control-plane").is_some() {
-            self.kubernetes.mark(name);
+            inner.kubernetes.mark(name);
         }
-        if let NodeEdit::Taint(..) | NodeEdit::Mark(..) = change {
-            self.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
+        inner.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
+        inner.workload.updated_nodes.insert(name.to_owned(), node.clone());
+        Ok(response(200, node))
+    }
+
+    /// Evicts a pod.
+    async fn post(&self, _: &str, eviction: &Json) -> Result<Reply, String> {
+        let mut inner = self.inner();
+        let uid = eviction["deleteOptions"]["preconditions"]["uid"].as_str().unwrap_or_default();
+        let destination = inner.node_states().into_iter().find(|node| node.takes_pods);
+        if inner.workload.evict(uid, destination.as_ref().map(|node| node.name.as_str())) {
+            return Ok(response(201, &json!({})));
         }
-        self.workload.updated_nodes.insert(name.to_owned(), node);
-        Ok(())
+        Ok(response(429, &json!({ "details": { "causes": [{ "reason": "DisruptionBudget" }] } })))
     }
 }

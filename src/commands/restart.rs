@@ -96,7 +96,8 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     let outcome = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
         let mut plan = plan.map_err(|refusal| refusal.diagnostic)?;
-        for warning in plan.disruptions().filter_map(blocked_warning) {
+        for warning in plan.disruptions().filter_map(blocked_warning).chain(plan.repair_warnings())
+        {
             context.diagnostics.push(warning);
         }
         if args.verbose {
@@ -163,6 +164,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         ("Changes", changes.into_iter().collect()),
         ("Command", command.into_iter().collect()),
         ("Skipped", skipped.into_iter().collect()),
+        ("Held back", plan.in_repair.iter().map(|name| format!("{name} is in repair")).collect()),
     ];
     let downtime = rollout::downtime(&plan.rollout);
     let mut downtimes = Vec::new();
@@ -171,6 +173,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         fields.insert(0, ("etcd", vec![format!("{cluster}: {health}")]));
         downtimes.push(downtime.as_deref().unwrap_or(rollout::no_downtime(true)).to_owned());
     }
+    let order = Timeline::of_turns(plan);
     let nodes = plan.disruptions().filter_map(|turn| Some((turn.cluster.clone()?, turn.clone())));
     for (name, turns) in grouped(nodes) {
         let mut kubernetes = KubernetesSummary::of_turns(name, verb, turns);
@@ -178,9 +181,9 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
             kubernetes.add_downtime_of_etcd();
         }
         fields.extend(kubernetes.fields());
-        downtimes.extend(kubernetes.downtime_line());
+        downtimes.extend(kubernetes.downtime_lines(&order));
     }
-    fields.extend([("Order", Timeline::of_turns(plan).lines()), ("Downtime", downtimes)]);
+    fields.extend([("Order", order.lines()), ("Downtime", downtimes)]);
     fields.push(("Rollback", vec![NOTHING_TO_REVERT.to_owned()]));
     let safeguards = Safeguards { before: plan.test_pods.clone(), ..Safeguards::default() };
     let mut lost = lost_in_drains(plan.disruptions());

@@ -5,22 +5,25 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::host_checks::ControlPlaneCondition;
-use quorate_engine::provider::machines::{Disruption, Drain, MachineAction, NoDrain, NodeReport};
+use quorate_engine::provider::machines::{Disruption, Loss, MachineAction, NodeReport};
 use quorate_providers::kubeadm::resource::manifest;
 use quorate_providers::kubeadm::status::Kubernetes;
 use serde::Serialize;
 
+use super::apps::{AppDowntime, stops_pods_without_drain};
 use super::changes::{Change, ChangeKind};
 use super::field::Field;
 use super::node_changes;
 use super::objects::is_kubeadm;
 use super::settings::Comparison;
+use super::timeline::Timeline;
 use super::{kubernetes, node_reports};
 use crate::wording::text::some_of;
 
 const ONE_NODE_AT_A_TIME: &str =
     "None for the Kubernetes API: one node at a time, and a failure stops the rollout";
-const EVICTIONS: &str = "An app with one replica is down while a drain moves its pod";
+const WORKERS_IN_BATCHES: &str =
+    "None for the Kubernetes API: only workers change in batches, and a failure stops the rollout";
 
 /// What a plan does to the nodes of one module.
 #[derive(Serialize)]
@@ -37,14 +40,24 @@ pub struct KubernetesSummary {
     /// True if any node takes a turn.
     #[serde(skip)]
     has_turns: bool,
-    /// True if any pod may be evicted.
+    apps: AppDowntime,
+    /// All that is lost with pods and nodes. The text has only the first few.
+    lost: Vec<LossOnNode>,
+    /// What does not serve meanwhile, if anything, apart from the apps that are named.
     #[serde(skip)]
-    has_drains: bool,
+    downtime_of_cluster: Option<String>,
     /// True if a manifest gives the cluster new or changed objects.
     #[serde(skip)]
     applies_manifest: bool,
-    /// What does not serve meanwhile, if anything.
+    /// What does not serve meanwhile, with the apps that are named.
     pub downtime: Option<String>,
+}
+
+#[derive(Serialize)]
+struct LossOnNode {
+    node: String,
+    #[serde(flatten)]
+    loss: Loss,
 }
 
 fn condition_json<S: serde::Serializer>(
@@ -102,16 +115,9 @@ impl KubernetesSummary {
             if condition.is_none() && changes.is_empty() && nodes.is_empty() {
                 continue;
             }
-            summaries.push(KubernetesSummary {
-                name: name.clone(),
-                downtime: downtime(condition, &changes, &order),
-                condition: condition.cloned(),
-                changes,
-                nodes,
-                has_turns: order.iter().any(|turn| turn.action != MachineAction::Join),
-                has_drains: order.iter().any(evicts_pods),
-                applies_manifest: own.iter().copied().any(applies_manifest),
-            });
+            let applies_manifest = own.iter().copied().any(applies_manifest);
+            let summary = KubernetesSummary::new(name.clone(), condition, changes, &order);
+            summaries.push(KubernetesSummary { nodes, applies_manifest, ..summary });
         }
         summaries
     }
@@ -120,18 +126,40 @@ impl KubernetesSummary {
     pub fn of_turns(name: String, verb: &str, order: Vec<Disruption>) -> KubernetesSummary {
         let description = format!("{verb} {}", some_of(order.iter().map(|turn| &turn.name)));
         let changes = vec![Change { kind: ChangeKind::Other, description }];
-        let downtime = downtime(None, &changes, &order);
-        let has_drains = order.iter().any(evicts_pods);
-        KubernetesSummary {
-            name,
-            condition: None,
-            changes,
-            nodes: Vec::new(),
-            has_turns: true,
-            has_drains,
-            applies_manifest: false,
-            downtime,
+        KubernetesSummary::new(name, None, changes, &order)
+    }
+
+    fn new(
+        name: String,
+        condition: Option<&ControlPlaneCondition>,
+        changes: Vec<Change>,
+        order: &[Disruption],
+    ) -> KubernetesSummary {
+        let mut lost = Vec::new();
+        for turn in order {
+            let on_node = |loss: &Loss| LossOnNode { node: turn.name.clone(), loss: loss.clone() };
+            lost.extend(turn.lost.iter().map(on_node));
         }
+        let mut summary = KubernetesSummary {
+            name,
+            condition: condition.cloned(),
+            nodes: Vec::new(),
+            has_turns: order.iter().any(|turn| turn.action != MachineAction::Join),
+            apps: AppDowntime::of(order),
+            lost,
+            downtime_of_cluster: downtime(condition, &changes, order),
+            applies_manifest: false,
+            downtime: None,
+            changes,
+        };
+        summary.join_downtimes();
+        summary
+    }
+
+    fn join_downtimes(&mut self) {
+        let mut sentences = Vec::from_iter(self.downtime_of_cluster.clone());
+        sentences.extend(self.apps.outages());
+        self.downtime = if sentences.is_empty() { None } else { Some(sentences.join(". ")) };
     }
 
     /// Returns the cluster's condition and its changes.
@@ -151,30 +179,28 @@ impl KubernetesSummary {
         self.changes.iter().any(|change| change.kind == ChangeKind::Create)
     }
 
-    /// Returns its line in the field `Downtime`, unless nothing changes for a running cluster.
-    pub fn downtime_line(&self) -> Option<String> {
-        let line = self.downtime_of_nodes()?;
-        if !self.applies_manifest || self.is_new() {
-            return Some(line);
-        }
+    /// Returns its lines in the field `Downtime`, or none if nothing changes for a running cluster.
+    pub fn downtime_lines(&self, order: &Timeline) -> Vec<String> {
+        let first = match &self.downtime_of_cluster {
+            Some(downtime) => downtime,
+            None if self.changes.is_empty() || self.is_new() => return Vec::new(),
+            None if self.has_turns && order.has_batches() => WORKERS_IN_BATCHES,
+            None if self.has_turns => ONE_NODE_AT_A_TIME,
+            None => "None for the Kubernetes API",
+        };
+        let mut first = first.to_owned();
         // A second pod network, for example, cuts off every new pod.
-        Some(format!("{line}. Unknown for pods: Quorate cannot tell what a manifest does to them"))
-    }
-
-    fn downtime_of_nodes(&self) -> Option<String> {
-        match &self.downtime {
-            Some(downtime) => Some(downtime.clone()),
-            None if self.changes.is_empty() || self.is_new() => None,
-            None if self.has_drains => Some(format!("{ONE_NODE_AT_A_TIME}. {EVICTIONS}")),
-            None if self.has_turns => Some(ONE_NODE_AT_A_TIME.to_owned()),
-            None => Some("None for the Kubernetes API".to_owned()),
+        if self.applies_manifest && !self.is_new() {
+            first += ". Unknown for pods: Quorate cannot tell what a manifest does to them";
         }
+        [first].into_iter().chain(self.apps.lines()).collect()
     }
 
     /// Records that the cluster's etcd is or becomes unavailable, which no spare API server hides.
     pub fn add_downtime_of_etcd(&mut self) {
         let sentence = "The Kubernetes API has the same downtime as its etcd";
-        self.downtime.get_or_insert_with(|| sentence.to_owned());
+        self.downtime_of_cluster.get_or_insert_with(|| sentence.to_owned());
+        self.join_downtimes();
     }
 
     /// Returns the address of the cluster's module.
@@ -218,13 +244,4 @@ fn downtime(
         sentences.push(format!("Any pods on {} stop without a drain", some_of(undrained)));
     }
     if sentences.is_empty() { None } else { Some(sentences.join(". ")) }
-}
-
-fn evicts_pods(turn: &Disruption) -> bool {
-    matches!(turn.drain, Drain::Planned { pods: None | Some(1..), .. })
-}
-
-/// A node that is lost or not registered has no pods that still serve.
-fn stops_pods_without_drain(turn: &Disruption) -> bool {
-    matches!(turn.drain, Drain::Skipped(NoDrain::OnlySchedulable | NoDrain::NoApiServer))
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::advice::{Help, Quorate, help};
 use quorate_engine::plan::{Action, Plan, PlannedObject};
-use quorate_engine::provider::machines::{Disruption, Drain};
+use quorate_engine::provider::machines::{Disruption, Loss};
 use quorate_engine::scope::Goal;
 use quorate_engine::world::{Host, Op, Step};
 use quorate_providers::kubeadm::recovery::has_encryption_keys;
@@ -33,15 +33,56 @@ pub fn deleted(plan: &Plan) -> Vec<Help> {
         .collect()
 }
 
-/// Lists what the drains of these turns delete. The nodes whose pods are unknown share one line,
-/// because an offline plan knows the pods of none.
+/// Lists what the drains of these turns delete, with one line of each kind for all nodes.
 pub fn lost_in_drains<'t>(turns: impl Iterator<Item = &'t Disruption>) -> Vec<String> {
-    let (unknown, listed): (Vec<&Disruption>, Vec<&Disruption>) =
-        turns.partition(|turn| matches!(turn.drain, Drain::Planned { pods: None, .. }));
-    let mut lines: Vec<String> = listed.iter().flat_map(|turn| turn.lost.clone()).collect();
-    if !unknown.is_empty() {
-        let nodes = some_of(unknown.iter().map(|turn| &turn.name));
-        lines.push(format!("any emptyDir data and bare pods on {nodes} (not listed)"));
+    let (mut with_data, mut bare, mut unlisted) = (Vec::new(), Vec::new(), Vec::new());
+    for turn in turns {
+        for loss in &turn.lost {
+            match loss {
+                Loss::EmptyDir(pod) => with_data.push(pod),
+                Loss::BarePod(pod) => bare.push(pod),
+                Loss::UnlistedPods => unlisted.push(&turn.name),
+                Loss::LocalVolume(_) | Loss::UnlistedVolumes => {}
+            }
+        }
+    }
+    let mut lines = Vec::new();
+    if !with_data.is_empty() {
+        lines.push(format!("the emptyDir data of {}", some_of(with_data)));
+    }
+    if !bare.is_empty() {
+        lines.push(format!(
+            "bare pods, which no controller recreates: {}. Any that are created after this plan \
+             are deleted too",
+            some_of(bare)
+        ));
+    }
+    if !unlisted.is_empty() {
+        lines
+            .push(format!("any emptyDir data and bare pods on {} (not listed)", some_of(unlisted)));
+    }
+    lines
+}
+
+/// Lists the local volumes of the nodes that leave. Their files stay on those machines.
+pub fn stranded_volumes(turns: &[Disruption]) -> Vec<String> {
+    const LEAD: &str = "Out of the reach of pods";
+    let (mut volumes, mut unlisted) = (Vec::new(), Vec::new());
+    for turn in turns {
+        for loss in &turn.lost {
+            match loss {
+                Loss::LocalVolume(volume) => volumes.push(format!("{volume} on {}", turn.name)),
+                Loss::UnlistedVolumes => unlisted.push(&turn.name),
+                Loss::EmptyDir(_) | Loss::BarePod(_) | Loss::UnlistedPods => {}
+            }
+        }
+    }
+    let mut lines = Vec::new();
+    if !volumes.is_empty() {
+        lines.push(format!("{LEAD}: the local volumes {}", some_of(volumes)));
+    }
+    if !unlisted.is_empty() {
+        lines.push(format!("{LEAD}: any local volumes on {} (not listed)", some_of(unlisted)));
     }
     lines
 }

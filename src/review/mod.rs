@@ -3,6 +3,7 @@
 
 mod access;
 mod action;
+mod apps;
 mod attributes;
 pub mod ca_rotation;
 mod causes;
@@ -66,6 +67,6 @@ pub use schemas::is_member;
 pub use sealed_keys::SealedKeys;
 pub use sections::{Place, Section, sections};
 pub use summary::Summary;
-pub use timeline::{Availability, Timeline, TimelineStep, machine_names};
+pub use timeline::{Availability, Timeline, TimelineStep, describe_app, machine_names};
 pub use unreached::{held_back, unreached};
 pub use value::attribute_rows;

@@ -63,6 +63,8 @@ pub struct Summary {
     left_on_disk: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     overwritten: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stranded_volumes: Vec<String>,
     #[serde(serialize_with = "plain_lines")]
     deleted: Vec<Help>,
     forgotten_keys: Vec<SealedKeys>,
@@ -156,6 +158,7 @@ impl Summary {
             set_aside: data_loss::set_aside(plan),
             left_on_disk: left_on_disk(plan),
             overwritten: data_loss::overwritten(plan),
+            stranded_volumes: data_loss::stranded_volumes(&plan.disruptions),
             deleted: data_loss::deleted(plan),
             forgotten_keys: SealedKeys::forgotten_by(plan),
             offline: plan.offline.as_ref().map(Offline::of),
@@ -214,6 +217,7 @@ impl Summary {
             .iter()
             .map(|what| invocation.text(help!("Permanently deleted: {}", what.clone())));
         let mut losses: Vec<String> = deleted.collect();
+        losses.extend(self.stranded_volumes.clone());
         losses.extend(self.overwritten.clone());
         for keys in &self.forgotten_keys {
             losses.push(format!(
@@ -315,8 +319,9 @@ impl Summary {
 
     fn downtime(&self) -> Vec<String> {
         let of_etcd = self.clusters.iter().filter_map(|it| Some((&*it.name, it.downtime_line()?)));
-        let of_kubernetes =
-            self.kubernetes.iter().filter_map(|it| Some((it.name(), it.downtime_line()?)));
+        let of_kubernetes = self.kubernetes.iter().flat_map(|cluster| {
+            cluster.downtime_lines(&self.order).into_iter().map(|line| (cluster.name(), line))
+        });
         let is_ambiguous = self.clusters.len() > 1 || self.kubernetes.len() > 1;
         let line = |(name, line)| if is_ambiguous { format!("{name}: {line}") } else { line };
         of_etcd.chain(of_kubernetes).map(line).collect()

@@ -19,8 +19,13 @@ pub fn unreached(plan: &Plan) -> Vec<Row> {
 /// Says what waits for each unreachable host, and which edit releases it.
 pub fn held_back(hosts: &[UnreachableHost]) -> Vec<String> {
     let mut lines = Vec::new();
-    for UnreachableHost { host, objects, held_back, error } in hosts {
+    for UnreachableHost { host, objects, held_back, error, is_in_repair } in hosts {
         let address = host.with_address();
+        if *is_in_repair {
+            lines.push(format!("{address} is in repair: its changes wait until it is back."));
+            lines.extend(held_back.iter().cloned());
+            continue;
+        }
         if error.kind == Some(ErrorKind::WorkerLeftOut) {
             lines.push(format!("{address} is left out, because its report would stop the plan."));
             lines.extend(held_back.iter().cloned());

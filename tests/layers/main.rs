@@ -59,7 +59,7 @@ fn review_modules_import_only_lower_layers() {
                   settings access folded sections object_diff pieces headline ca_rotation \
                   kubernetes rollout node_reports offline unreached earlier_data sealed_keys \
                   data_loss preparation timeline creation changes new_quorate node_changes \
-                  control_plane rollback overview summary";
+                  apps control_plane rollback overview summary";
     assert_layers(".", &["review"], layers);
 }
 

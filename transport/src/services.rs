@@ -1,6 +1,6 @@
 //! Queries that go to a port on a host: plain HTTP, and the API of a service.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::io::ErrorKind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
@@ -57,6 +57,9 @@ pub struct Clients {
     opening: Mutex<HashMap<Destination, Weak<OnceCell<Opened>>>>,
     /// When each address last used up its whole timeout, unless it has responded since.
     silent: Mutex<HashMap<String, Instant>>,
+    /// The IDs of the objects that a call has decided to delete. Calls that run at the same time
+    /// take them for gone, even if their own reads are older.
+    pub claims: Mutex<HashSet<String>>,
 }
 
 impl Clients {

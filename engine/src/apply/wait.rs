@@ -64,6 +64,10 @@ struct WaitState {
     advice: Option<Help>,
     /// Since when every poll has failed.
     unreachable_since: Option<Instant>,
+    /// The lowest number in a [`WaitStatus::Remaining`].
+    least_remaining: usize,
+    /// When that was first seen, or else when the wait began.
+    last_decrease: Instant,
 }
 
 impl WaitState {
@@ -78,6 +82,8 @@ impl WaitState {
             last_error: String::new(),
             advice: None,
             unreachable_since: None,
+            least_remaining: usize::MAX,
+            last_decrease: begun,
         }
     }
 
@@ -131,11 +137,17 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
     /// Waits for the condition. If it is not met, undoes the change that the step has requested.
     pub async fn run(self) -> Result<Vec<Reply>, WaitError> {
         let result = self.until_ended().await;
-        if result.is_err()
-            && let Some(retry) = self.retry()
-            && let Some(error) = self.call(&retry.undo).await
-        {
-            (self.report)(Progress::Failing(error.detail));
+        let calls = match (&result, self.retry()) {
+            (Ok(_), _) | (_, None) => Vec::new(),
+            (Err(WaitError::Failed { is_refused: true, .. }), Some(retry)) => {
+                vec![&retry.at_limit, &retry.undo]
+            }
+            (Err(_), Some(retry)) => vec![&retry.undo],
+        };
+        for op in calls {
+            if let Some(error) = self.call(op).await {
+                (self.report)(Progress::Failing(error.detail));
+            }
         }
         result
     }
@@ -210,7 +222,8 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             };
             let polled = poll(self.world, asks, &mut state).await;
             let progress = last_progress.borrow().clone();
-            let has_timed_out = || progress.time.elapsed() >= limit;
+            let has_timed_out =
+                |state: &WaitState| progress.time.max(state.last_decrease).elapsed() >= limit;
             let why_pending = match polled {
                 Ok(()) => {
                     state.unreachable_since = None;
@@ -225,7 +238,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
                         state.unreachable_since.get_or_insert_with(Instant::now);
                     let is_host_gone = unreachable_since.elapsed() >= scaled(UNREACHABLE_TIMEOUT);
                     let is_unexpectedly_gone = is_host_gone && !self.allows_reboot;
-                    if is_unexpectedly_gone || has_timed_out() {
+                    if is_unexpectedly_gone || has_timed_out(&state) {
                         return Err(WaitError::Failed { error, is_refused: false });
                     }
                     if is_host_gone {
@@ -234,7 +247,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
                     error.detail
                 }
             };
-            if has_timed_out() {
+            if has_timed_out(&state) {
                 // Such a wait only gives a busy process time to finish. The next step may follow.
                 if state.is_busy {
                     return Ok(state.replies);
@@ -305,6 +318,13 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             }
             WaitStatus::Advised(status, advice) => {
                 state.advice = Some(advice);
+                self.reason_of(*status, state)
+            }
+            WaitStatus::Remaining(remaining, status) => {
+                if remaining < state.least_remaining {
+                    state.least_remaining = remaining;
+                    state.last_decrease = Instant::now();
+                }
                 self.reason_of(*status, state)
             }
             WaitStatus::Pending(why) | WaitStatus::Busy(why) => Ok(Some(shown(&why))),

@@ -64,6 +64,9 @@ pub struct Observed {
     /// The hosts that `-exclude` forbids to contact.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub excluded: BTreeSet<Host>,
+    /// The unreachable workers that the operator has cordoned.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub in_repair: BTreeSet<Host>,
     /// True if no host was read, and everything is derived from the state.
     #[serde(skip)]
     pub is_assumed: bool,

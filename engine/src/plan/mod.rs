@@ -357,6 +357,8 @@ pub struct UnreachableHost {
     pub objects: Vec<InstanceAddr>,
     /// The safety rules that hold back changes on other hosts, each as a sentence.
     pub held_back: Vec<String>,
+    /// True for a worker that the operator has cordoned. Its absence is no error.
+    pub is_in_repair: bool,
 }
 
 impl UnreachableHost {
@@ -367,6 +369,15 @@ impl UnreachableHost {
 
     /// Returns the message for the user of a plan with these options.
     pub fn diagnostic(&self, options: &PlanOptions) -> Diagnostic {
+        if self.is_in_repair {
+            let host = &self.host;
+            let detail = format!(
+                "{host} is unreachable, and you have cordoned it, so this plan skips it.\n{}",
+                self.error.detail
+            );
+            let help = "Once it is back, apply again, and then uncordon it.";
+            return Diagnostic::warning("Worker is in repair", detail).help(help);
+        }
         let mut diagnostic = self.error.diagnostic();
         match self.objects.iter().filter(|addr| addr.block.mode == Mode::Managed).count() {
             0 => {}

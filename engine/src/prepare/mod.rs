@@ -8,7 +8,7 @@
 pub mod offline;
 pub(crate) mod workers;
 
-use self::workers::{WithoutWorkers, refuse_borrowed_ids};
+use self::workers::{WithoutWorkers, find_workers_in_repair, refuse_borrowed_ids};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
 use crate::evaluation::Inputs;
@@ -60,6 +60,10 @@ async fn observe_and_plan(
     let mut observed = observe(inputs, config_graph, state, options, context, diagnostics).await?;
     refuse_borrowed_ids(inputs, state, &observed, diagnostics);
     diagnostics.reported()?;
+    // `destroy` needs all hosts, or it would leave their files behind.
+    if options.goal != Goal::Destroy {
+        observed.in_repair = find_workers_in_repair(inputs, state, &observed, context.look).await;
+    }
     let earlier_diagnostics = diagnostics.clone();
     let planning = loop {
         let planning = make(inputs, config_graph, state, &observed, options, diagnostics);

@@ -122,6 +122,30 @@ fn left_out(worker: &Worker, error: &Diagnostic) -> WorldError {
     }
 }
 
+/// Returns the hosts of the workers that are unreachable, and that the operator has cordoned.
+pub(super) async fn find_workers_in_repair(
+    inputs: &Inputs,
+    state: &State,
+    observed: &Observed,
+    look: &dyn Look,
+) -> BTreeSet<Host> {
+    let Some(machines) = &inputs.registry.machines else { return BTreeSet::new() };
+    let mut unreachable = BTreeSet::new();
+    for (host, error) in &observed.failed {
+        if error.kind != Some(ErrorKind::WorkerLeftOut) {
+            unreachable.insert(host);
+        }
+    }
+    if unreachable.is_empty() {
+        return BTreeSet::new();
+    }
+    let objects = |kinds: &[&str]| state.objects_of(kinds, &inputs.registry);
+    let in_repair = machines.in_repair(look, &objects, &unreachable).await;
+    // A machine that also has a member is missed by etcd, whatever Kubernetes says of it.
+    let workers = state.workers(&inputs.registry).into_iter();
+    workers.map(|worker| worker.host).filter(|host| in_repair.contains(host)).collect()
+}
+
 /// Refuses each worker that has begun to report the ID of another machine. The objects of that
 /// machine would count as being on the worker, and would be changed or removed there.
 pub(super) fn refuse_borrowed_ids(

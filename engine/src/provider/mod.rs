@@ -322,6 +322,9 @@ pub enum WaitStatus {
     Failed(String),
     /// Another status, with the advice for the error if the wait ends with it.
     Advised(Box<WaitStatus>, Help),
+    /// Another status, with the number of things that are left to do. Each new low is progress, and
+    /// starts the timeout again.
+    Remaining(usize, Box<WaitStatus>),
 }
 
 impl WaitStatus {

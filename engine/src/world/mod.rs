@@ -783,6 +783,8 @@ pub struct WaitCondition(pub Json);
 pub struct Retry {
     /// The [`Op::Call`] that runs on the step's host before each poll.
     pub call: Op,
+    /// The [`Op::Call`] that runs before `undo` if the wait times out.
+    pub at_limit: Op,
     /// The [`Op::Call`] that runs if the wait fails or is interrupted.
     pub undo: Op,
 }
@@ -875,8 +877,12 @@ impl fmt::Display for Op {
             }
             Op::Compute { what } | Op::Call { what, .. } => f.write_str(what),
             Op::Await { what, limit, retry: Some(retry), .. } => {
-                let Retry { call, undo } = &**retry;
-                write!(f, "{call} until {what} (at most {} s, or else {undo})", limit.as_secs())
+                let Retry { call, undo, .. } = &**retry;
+                let limit = limit.as_secs();
+                write!(
+                    f,
+                    "{call} until {what} (at most {limit} s without progress, or else {undo})"
+                )
             }
             Op::Await { what, limit, progress, .. } => {
                 let idle = if progress.is_empty() { "" } else { " without progress" };

@@ -3,10 +3,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::provider::Refusal;
-use quorate_engine::value::Text;
+use quorate_engine::value::{Text, Value};
 use quorate_engine::world::{Host, Look, join_all};
 use quorate_providers::etcd::ManagedCluster;
+use quorate_providers::kubeadm::rollout::in_repair::workers_in_repair;
 use quorate_providers::kubeadm::rollout::survey::{NodeSurvey, Nodes};
 use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
@@ -158,6 +160,28 @@ impl Inventory {
             machines.retain(|machine| machine.names().any(|name| request.names.contains(name)));
         }
         Ok(machines)
+    }
+
+    /// Takes the workers that are in repair out of the `machines`, and returns their names.
+    pub async fn leave_out_workers_in_repair(
+        &self,
+        look: &dyn Look,
+        machines: &mut Vec<Machine<'_>>,
+    ) -> Vec<Text> {
+        let mut hosts = BTreeSet::new();
+        for cluster in &self.own {
+            hosts.extend(workers_in_repair(look, cluster).await);
+        }
+        let is_in_repair =
+            |machine: &mut Machine<'_>| machine.member.is_none() && hosts.contains(&machine.host);
+        machines.extract_if(.., is_in_repair).map(|machine| machine.name).collect()
+    }
+
+    /// Gives the nodes the `drain_timeout` of their `kubeadm_node` objects.
+    pub fn set_drain_timeouts(&mut self, objects: &[(InstanceAddr, Value)]) {
+        for cluster in self.own.iter_mut().chain(&mut self.others) {
+            cluster.set_drain_timeouts(objects.iter().map(|(addr, object)| (addr, object)));
+        }
     }
 
     /// Queries the clusters of which some nodes are among the `machines`.

@@ -75,6 +75,16 @@ impl Plan {
         pending.filter_map(|turn| turn.disruption.as_ref())
     }
 
+    /// Returns a warning for each worker that is left out.
+    pub fn repair_warnings(&self) -> impl Iterator<Item = Diagnostic> {
+        self.in_repair.iter().map(|name| {
+            let detail =
+                format!("{name} is unreachable, and you have cordoned it, so it is skipped.");
+            let help = "Once it is back, run this command with its name, and then uncordon it.";
+            Diagnostic::warning("Worker is in repair", detail).help(help)
+        })
+    }
+
     /// Locks the hosts, checks that the plan is not stale, and runs its turns in order. Only those
     /// that are not done remain in the plan.
     ///
@@ -133,10 +143,14 @@ impl Plan {
             let result = self.restart(turn, method, runner, &mut report).await;
             result.map_err(|halt| still_cordoned(turn, halt))?;
         }
-        let result = runner.in_order(&turn.after_restart(), Stop::Finish, report).await;
+        let result = runner.in_order(&turn.after_restart(), Stop::Finish, &mut report).await;
         result.map_err(|halt| still_cordoned(turn, halt))?;
         self.record.finished.insert(turn.name.clone());
-        runner.save(Some(self.record.clone()))
+        runner.save(Some(self.record.clone()))?;
+        if let Some(wait) = &turn.await_pinned {
+            runner.in_order(std::slice::from_ref(wait), Stop::Finish, report).await?;
+        }
+        Ok(())
     }
 
     async fn last_checks(

@@ -35,6 +35,8 @@ pub struct Plan {
     pub turns: Vec<RestartTurn>,
     /// The final steps, which check that no other member has failed in the meantime.
     pub health_check: Vec<Step>,
+    /// The workers that get no turn, because they are unreachable and cordoned by the operator.
+    pub in_repair: Vec<Text>,
     pub(super) request: Request,
     /// The key of `record` in the state.
     pub(super) key: Text,
@@ -102,12 +104,18 @@ pub async fn plan(
         all.iter().map(|member| (member.known.host.clone(), member.known.client_url.clone()));
     let mut servers = api_servers::find(look, &hosts, &used.collect::<Vec<_>>()).await;
     servers.retain(|server| !server.is_stopped);
-    let inventory = if request.covers_nodes() {
+    let mut inventory = if request.covers_nodes() {
         Inventory::take(look, cluster, &Kubernetes::all(state, registry), &servers).await
     } else {
         Inventory::default()
     };
+    inventory.set_drain_timeouts(&state.objects_of(&["kubeadm_node"], registry));
     let mut machines = inventory.select(cluster, own(), &request)?;
+    let mut in_repair = Vec::new();
+    // A worker that the operator has named must not be skipped.
+    if request.names.is_empty() {
+        in_repair = inventory.leave_out_workers_in_repair(look, &mut machines).await;
+    }
     let is_pending = |machine: &&Machine<'_>| !Stage::of(machine, &record).has_restarted();
     let pending: Vec<_> = machines.iter().filter(is_pending).collect();
     preflight::check_nodes(state, registry, &pending, &request)?;
@@ -142,7 +150,7 @@ pub async fn plan(
     if !rollout.stages.is_empty() {
         health_check.extend(compare);
     }
-    Ok(Plan { rollout, test_pods, turns, health_check, request, key, record, assumed })
+    Ok(Plan { rollout, test_pods, turns, health_check, in_repair, request, key, record, assumed })
 }
 
 /// Puts the machines in order, and returns the rollout of their members. Those precede the other

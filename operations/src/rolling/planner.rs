@@ -120,6 +120,7 @@ impl Planner<'_> {
         if let Some(node) = node {
             turn.is_cordoned = node.guards.uncordon.is_some();
             turn.release.extend(node.guards.verify.into_iter().chain(node.guards.uncordon));
+            turn.await_pinned = node.guards.await_pinned;
             turn.disruption = Some(node.disruption);
         }
         Ok(turn)

@@ -56,6 +56,8 @@ pub struct RestartTurn {
     /// The steps that wait until the node works, and uncordon it. They also run if the turn fails
     /// between the drain and the stop.
     pub(super) release: Vec<Step>,
+    /// The wait for the pods that can only run on the node.
+    pub(super) await_pinned: Option<Step>,
 }
 
 impl RestartTurn {
@@ -76,6 +78,7 @@ impl RestartTurn {
             verify_members: Vec::new(),
             restart_components: Vec::new(),
             release: Vec::new(),
+            await_pinned: None,
         }
     }
 
@@ -98,6 +101,7 @@ impl RestartTurn {
             steps.extend([stop, wait]);
         }
         steps.extend(self.after_restart());
+        steps.extend(self.await_pinned.clone());
         steps
     }
 

@@ -7,13 +7,13 @@ mod rows;
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::plan::{Plan, TimelineChange};
-use quorate_engine::provider::machines::{ApiServerEffect, Disruption, MachineAction};
+use quorate_engine::provider::machines::{ApiServerEffect, AppMargin, Disruption, MachineAction};
 use quorate_engine::quorum::{Cluster, ClusterCondition, MemberChangeKind, Rollout, Stage};
 use quorate_operations::rolling;
 use serde::Serialize;
 
 use super::objects::{cluster_name, is_kubeadm, is_member_or_node, text};
-use crate::wording::text::clean;
+use crate::wording::text::{clean, count};
 
 pub use availability::Availability;
 pub use manual::load_balancer;
@@ -45,11 +45,13 @@ pub struct TimelineStep {
     pub etcd: Option<Availability>,
     /// The same for the API servers.
     pub api_servers: Option<Availability>,
+    /// The app that the step leaves with the fewest ready pods, if it is known to evict any.
+    pub app: Option<AppMargin>,
 }
 
 impl TimelineStep {
-    /// Says what is up of the services that the step changes.
-    pub fn survival(&self) -> String {
+    /// Says what is up of the services that the step changes, and of an `app`.
+    fn survival(&self, app: Option<&AppMargin>) -> String {
         let mut parts = Vec::new();
         if self.member.is_some() {
             parts.extend(self.etcd.as_ref().map(Availability::describe_etcd));
@@ -57,6 +59,7 @@ impl TimelineStep {
         if self.node.is_some() {
             parts.extend(self.api_servers.as_ref().map(Availability::describe_api_servers));
         }
+        parts.extend(app.map(describe_app));
         parts.join("; ")
     }
 }
@@ -89,6 +92,16 @@ impl Timeline {
         Timeline { steps: walk.steps }
     }
 
+    /// Returns true if several nodes may be down at once.
+    pub fn has_batches(&self) -> bool {
+        let takes_node_down = |step: &TimelineStep| {
+            step.node.as_ref().is_some_and(|node| node.action != MachineAction::Join)
+        };
+        self.steps
+            .array_windows()
+            .any(|[step, next]| next.may_overlap && takes_node_down(step) && takes_node_down(next))
+    }
+
     /// Returns the turns that a rolling restart or reboot has yet to take.
     pub fn of_turns(plan: &rolling::Plan) -> Timeline {
         let disruptions: Vec<Disruption> = plan.disruptions().cloned().collect();
@@ -109,6 +122,11 @@ impl Timeline {
         }
         Timeline { steps: walk.steps }
     }
+}
+
+/// `1 of 2 pods of Deployment default/web up`
+pub fn describe_app(AppMargin { up, total, app }: &AppMargin) -> String {
+    format!("{up} of {} of {app} up", count(*total, "pod"))
 }
 
 fn manual_step(description: String) -> TimelineStep {
@@ -182,6 +200,7 @@ impl<'p> Walk<'p> {
         }
         step.machine.get_or_insert_with(|| disruption.name.clone());
         step.node = Some(disruption.clone());
+        step.app = disruption.apps.as_ref().and_then(|apps| apps.least_margin.clone());
 
         let cluster = disruption.cluster.as_deref();
         let Some(serving) = cluster.and_then(|name| self.api_servers.get_mut(name)) else { return };

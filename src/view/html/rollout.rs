@@ -11,7 +11,7 @@ use quorate_engine::provider::machines::{ApiServerEffect, Drain, MachineAction, 
 use quorate_engine::quorum::MemberChangeKind;
 
 use super::escape::escape;
-use crate::review::{Availability, Summary, TimelineStep, machine_names};
+use crate::review::{Availability, Summary, TimelineStep, describe_app, machine_names};
 use crate::wording::text::natural_sort_key;
 
 /// The number of machines whose names fit side by side without being turned.
@@ -172,6 +172,13 @@ fn write_step(step: &TimelineStep, number: usize, out: &mut dyn Write) -> io::Re
         match availability.tolerance {
             Some(1..) => write!(out, "<div>{sentence}</div>")?,
             _ => write!(out, "<div class=\"risk\">⚠ {sentence}</div>")?,
+        }
+    }
+    if let Some(app) = &step.app {
+        let sentence = describe_app(app);
+        match app.up {
+            0 => write!(out, "<div class=\"risk\">⚠ {}</div>", escape(&sentence))?,
+            _ => write!(out, "<div>{}</div>", escape(&sentence))?,
         }
     }
     write!(out, "</td>")

@@ -71,9 +71,13 @@ pub fn write_summary(
     write_list(page, "Not started:", skipped.chain(more))
 }
 
-/// Returns true if nothing is left to do on any host.
+/// Returns true if nothing is left to do on any host, apart from the workers in repair.
 pub fn is_finished(outcome: &Outcome) -> bool {
-    outcome.is_complete() && !outcome.interrupted && outcome.unreached.is_empty()
+    outcome.is_complete() && !outcome.interrupted && !misses_hosts(outcome)
+}
+
+fn misses_hosts(outcome: &Outcome) -> bool {
+    outcome.unreached.iter().any(|host| !host.is_in_repair)
 }
 
 /// Says what waits for unreachable hosts, and suggests `resume_command` if the run is incomplete.
@@ -109,7 +113,7 @@ pub fn write_next_command(
 pub fn headline(command: Command, outcome: &Outcome) -> String {
     let result = match (outcome.interrupted, outcome.is_complete()) {
         (true, _) => "interrupted.",
-        (false, true) if outcome.unreached.is_empty() => "complete!",
+        (false, true) if !misses_hosts(outcome) => "complete!",
         (false, true) if outcome.unreached.iter().all(UnreachableHost::is_left_out) => {
             "incomplete: a worker is left out."
         }

@@ -292,6 +292,7 @@ impl<'a> Planner<'a> {
             error: error.clone(),
             objects: targeting.unreached(host),
             held_back: targeting.rules_of(host),
+            is_in_repair: observed.in_repair.contains(host),
         };
         // A lost host holds nothing up: the plan goes on without it, and warns.
         let failed = observed.failed.iter().filter(|(host, _)| !targeting.is_lost(host));

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::apps::{AppForecast, Loss};
 use crate::addr::InstanceAddr;
 use crate::world::ReleaseSwitch;
 
@@ -27,8 +28,10 @@ pub struct Disruption {
     pub api_servers: BTreeMap<String, bool>,
     /// True if it stops an API server that no other one stands in for.
     pub is_api_down: bool,
-    /// What is permanently deleted with its pods, one line for each kind.
-    pub lost: Vec<String>,
+    /// What happens to the apps on it, or `None` if that is not known or no pod stops.
+    pub apps: Option<AppForecast>,
+    /// What is lost with its pods, or with the node.
+    pub lost: Vec<Loss>,
     /// What it overwrites after it has saved a copy, as lines for the summary.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub overwritten: Vec<String>,
@@ -128,7 +131,7 @@ pub enum Drain {
 pub enum NoDrain {
     /// Its host or its kubelet is gone, so no eviction would complete.
     Lost,
-    /// Its pods have nowhere to go.
+    /// Its pods would have nowhere to go, even if all other nodes were up.
     OnlySchedulable,
     /// Evictions are requests to the API.
     NoApiServer,
@@ -159,6 +162,7 @@ impl Disruption {
             api_server: ApiServerEffect::None,
             api_servers: BTreeMap::new(),
             is_api_down: false,
+            apps: None,
             lost: Vec::new(),
             overwritten: Vec::new(),
         }

@@ -4,6 +4,7 @@
 //! does not know which others stay. So, as for the inputs of a member, the provider adds steps to
 //! such changes once all objects are planned, and the scheduler runs them in rounds.
 
+mod apps;
 mod disruption;
 mod early_job;
 mod node_report;
@@ -21,6 +22,7 @@ use crate::diag::Diagnostic;
 use crate::value::{Text, Value};
 use crate::world::{Host, Look, Step};
 
+pub use apps::{AppForecast, AppMargin, AppOutage, Loss, OutageCause};
 pub use disruption::{
     ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradeState,
     UpgradedPart,
@@ -48,6 +50,14 @@ pub trait Machines: Send + Sync {
     /// Returns the workers among some objects. They run other people's code, so what one of them
     /// reports must affect no other machine.
     fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker>;
+
+    /// Returns those of the `unreachable` hosts whose workers the operator has cordoned.
+    async fn in_repair(
+        &self,
+        look: &dyn Look,
+        objects: &StoredObjects<'_>,
+        unreachable: &BTreeSet<&Host>,
+    ) -> BTreeSet<Host>;
 
     /// Answers [`MachineRollout::survey_request`].
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::add_ons::{self, AddOns, DaemonSet};
-use super::client::{self, ApiRoute, Client, get_own};
+use super::client::{self, ApiRoute, get_own};
 use super::drain::cordon::{Ready, Scheduling};
 use super::request::NodeRequest;
 use super::response::{elements, object_in, why_unusable};
@@ -43,7 +43,7 @@ pub struct NetworkNode {
 impl NetworkNode {
     /// Reads an object of the API.
     pub fn of(node: &Json) -> NetworkNode {
-        let Scheduling { ready, cordon, taints } = Scheduling::of(node);
+        let Scheduling { ready, cordon, taints, .. } = Scheduling::of(node);
         let is_tainted = elements(&node["spec"]["taints"]).any(|it| it["key"] == NOT_READY_TAINT);
         let why_not_ready = match ready {
             Ready::True if is_tainted => Some(format!("it still has the taint {NOT_READY_TAINT}")),
@@ -274,8 +274,7 @@ impl SpreadDns {
 async fn evict_crowded_pod(caller: &Caller) -> Result<(), String> {
     let network = Network::read(caller).await?;
     let Some(pod) = network.crowded_dns_pod() else { return Ok(()) };
-    let client = Client::of(caller).await.map_err(|error| error.detail)??;
-    drain::evict(&client, &pod.namespace, &pod.name, &pod.uid).await
+    drain::evict(caller, &pod.namespace, &pod.name, &pod.uid).await
 }
 
 /// Evicts Flannel's pod from the node with this name, if there is one. Its DaemonSet replaces it.
@@ -303,8 +302,7 @@ impl RestartFlannel {
         let pods = add_ons::read_pods(caller, std::slice::from_ref(&flannel)).await?;
         let is_own = |pod: &&NetworkPod| flannel.owns(pod) && pod.node.as_ref() == Some(&self.0);
         let Some(pod) = pods.iter().find(is_own) else { return Ok(()) };
-        let client = Client::of(caller).await.map_err(|error| error.detail)??;
-        drain::evict(&client, &pod.namespace, &pod.name, &pod.uid).await
+        drain::evict(caller, &pod.namespace, &pod.name, &pod.uid).await
     }
 }
 

@@ -5,6 +5,7 @@ pub mod batches;
 mod edited_addons;
 pub(crate) mod existing_nodes;
 mod first_snapshot;
+pub mod in_repair;
 mod manifests;
 mod node_names;
 mod other_workers;
@@ -25,6 +26,7 @@ mod upgrade;
 mod upgrade_state;
 mod users;
 mod workers;
+mod workload;
 pub(crate) use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::provider::host_checks::StoredObjects;
@@ -101,6 +103,21 @@ impl Machines for RollingMachines {
 
     fn workers(&self, objects: &StoredObjects<'_>) -> Vec<Worker> {
         workers::among(objects)
+    }
+
+    async fn in_repair(
+        &self,
+        look: &dyn Look,
+        objects: &StoredObjects<'_>,
+        unreachable: &BTreeSet<&Host>,
+    ) -> BTreeSet<Host> {
+        let mut hosts = BTreeSet::new();
+        for mut cluster in Kubernetes::among(objects).iter().map(Nodes::of).collect::<Vec<_>>() {
+            let missing = cluster.nodes.iter().filter(|node| unreachable.contains(&node.host));
+            cluster.unusable = missing.map(|node| node.name.clone()).collect();
+            hosts.extend(in_repair::workers_in_repair(look, &cluster).await);
+        }
+        hosts
     }
 
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
@@ -315,6 +332,9 @@ fn rollout_of(mut cluster: Nodes, plan: &PlannedChanges<'_>) -> KubernetesRollou
             }
         }
     }
+    let stored = (plan.stored)(&["kubeadm_node"]);
+    cluster.set_drain_timeouts(stored.iter().map(|(addr, object)| (addr, object)));
+    cluster.set_drain_timeouts(plan.objects.iter().filter_map(|it| Some((it.addr, it.after?))));
     let unusable = cluster.nodes.iter().filter(|node| plan.unusable.contains(&node.host));
     cluster.unusable = unusable.map(|node| node.name.clone()).collect();
     let survey =

@@ -2,18 +2,23 @@
 //! healthy cluster, so that a failed query never saves a node from its drain or its checks.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
+use quorate_engine::addr::InstanceAddr;
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, join_all};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::edited_addons::EditedAddon;
+use crate::attrs;
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
-use crate::kubeadm::api::drain::cordon::{Ready, Scheduling};
-use crate::kubeadm::api::drain::{self, NodeQuery, Pods};
+use crate::kubeadm::api::drain::cordon::{Ready, Scheduling, Stalls};
+use crate::kubeadm::api::drain::{self, AppNames, Apps, LocalVolume, NodeQuery, Pods};
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::health::{self, NodeHealth, NodeState, PartReadiness, Parts};
 use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::spec::pool::PoolSettings;
 use crate::kubeadm::status::Kubernetes;
 
 /// The nodes of a cluster whose hosts Quorate knows.
@@ -29,6 +34,8 @@ pub struct Nodes {
     pub unusable: BTreeSet<String>,
     /// See [`Kubernetes::untainted`].
     pub untainted: Vec<String>,
+    /// The `drain_timeout` of each node that has one.
+    pub drain_timeouts: BTreeMap<String, Duration>,
 }
 
 impl Nodes {
@@ -45,6 +52,7 @@ impl Nodes {
             nodes: nodes.collect(),
             unusable: BTreeSet::new(),
             untainted: cluster.untainted.clone(),
+            drain_timeouts: BTreeMap::new(),
         }
     }
 
@@ -53,6 +61,29 @@ impl Nodes {
         if !self.nodes.iter().any(|known| known.name == node.name) {
             self.nodes.push(node);
         }
+    }
+
+    /// Takes the `drain_timeout` from each `kubeadm_node` of this cluster. A later one wins.
+    pub fn set_drain_timeouts<'o>(
+        &mut self,
+        objects: impl IntoIterator<Item = (&'o InstanceAddr, &'o Value)>,
+    ) {
+        for (addr, object) in objects {
+            if &*addr.block.kind != "kubeadm_node" || Kubernetes::name_of(&addr.module) != self.name
+            {
+                continue;
+            }
+            let Some(name) = attrs::text(object, "node_name") else { continue };
+            match PoolSettings::of(object).drain_timeout {
+                Some(timeout) => self.drain_timeouts.insert(name.to_owned(), timeout),
+                None => self.drain_timeouts.remove(name),
+            };
+        }
+    }
+
+    /// Returns how long each wait of a node's drain may take.
+    pub(crate) fn drain_timeout(&self, node: &NodeHost) -> Duration {
+        self.drain_timeouts.get(&node.name).copied().unwrap_or(drain::DEFAULT_TIMEOUT)
     }
 
     /// Returns the control plane nodes.
@@ -78,6 +109,12 @@ pub struct NodeSurvey {
     states: BTreeMap<String, NodeState>,
     failing: BTreeMap<String, Parts>,
     pods: BTreeMap<String, Pods>,
+    /// The apps of those pods, unless they could not be read.
+    pub(super) apps: Option<Apps>,
+    /// The local volumes of all nodes, unless they could not be read.
+    pub(super) local_volumes: Option<Vec<LocalVolume>>,
+    /// The names of the Node objects of the nodes that may get a turn.
+    pub(super) selected: BTreeSet<String>,
     /// The names of the Node objects, as far as the hosts decide them.
     names: BTreeMap<String, String>,
     /// All Node objects, by their own names.
@@ -102,7 +139,8 @@ impl NodeSurvey {
             if node.is_control_plane && !cluster.untainted.contains(&node.name) {
                 taints.insert(CONTROL_PLANE_TAINT.to_owned());
             }
-            let scheduling = Scheduling { ready: Ready::True, cordon: None, taints };
+            let scheduling =
+                Scheduling { ready: Ready::True, cordon: None, taints, stalls: Stalls::new() };
             survey.registered.insert(node.name.clone(), scheduling);
         }
         survey
@@ -126,15 +164,28 @@ impl NodeSurvey {
         if let Some(nodes) = ask::<Vec<(String, Scheduling)>>(look, via, NodeQuery::All).await {
             survey.registered = nodes.into_iter().collect();
         }
-        for node in &cluster.nodes {
-            let query = NodeQuery::PodsOn(survey.registered_name(node).to_owned());
-            if selected.contains(&node.name)
-                && let Some(pods) = ask(look, via, query).await
-            {
-                survey.pods.insert(node.name.clone(), pods);
-            }
-        }
+        let selected = cluster.nodes.iter().filter(|node| selected.contains(&node.name));
+        survey.read_workload(look, via, selected.collect()).await;
         survey
+    }
+
+    /// Reads the pods of the `selected` nodes, their apps, and the local volumes.
+    async fn read_workload(&mut self, look: &dyn Look, via: &Host, selected: Vec<&NodeHost>) {
+        for node in selected {
+            let name = self.registered_name(node).to_owned();
+            if let Some(pods) = ask(look, via, NodeQuery::PodsOn(name.clone())).await {
+                self.pods.insert(node.name.clone(), pods);
+            }
+            self.selected.insert(name);
+        }
+        let mut names = AppNames::new();
+        for (namespace, app) in self.pods.values().flat_map(Pods::apps) {
+            names.entry(namespace.clone()).or_default().insert(app.clone());
+        }
+        (self.apps, self.local_volumes) = tokio::join!(
+            ask(look, via, NodeQuery::Apps(names)),
+            ask(look, via, NodeQuery::LocalVolumes)
+        );
     }
 
     /// Returns the first control plane node whose API server is ready.
@@ -242,7 +293,11 @@ async fn observe(look: &dyn Look, host: &Host) -> Option<NodeHealth> {
     NodeHealth::of(look.ask(host, vec![health::ask(host).query]).await.ok()?.first()?)
 }
 
-async fn ask<T: DeserializeOwned>(look: &dyn Look, via: &Host, query: NodeQuery) -> Option<T> {
+pub(super) async fn ask<T: DeserializeOwned>(
+    look: &dyn Look,
+    via: &Host,
+    query: NodeQuery,
+) -> Option<T> {
     let replies = look.ask(via, vec![request::ask(via, &query).query]).await.ok()?;
     drain::decode(replies.first()).ok()
 }

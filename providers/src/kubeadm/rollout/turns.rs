@@ -8,15 +8,14 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{
-    ApiServerEffect, Disruption, Drain, MachineAction, NoDrain, PartUpgrade, UpgradedPart,
+    ApiServerEffect, Disruption, Drain, MachineAction, PartUpgrade, UpgradedPart,
 };
 use quorate_engine::world::{Host, Step};
 
 use super::survey::{ApiServerCondition, NodeSurvey, Nodes};
-use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
 use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::drain;
-use crate::kubeadm::api::drain::cordon::{Cordon, Ready, Scheduling};
+use crate::kubeadm::api::drain::cordon::Cordon;
 use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::spec::node_host::NodeHost;
@@ -93,17 +92,14 @@ impl KubernetesRollout {
             gate = self.until_another_api_server_is_ready(node);
             disruption.is_api_down = gate.is_none() && self.survey.may_serve(node);
         }
-        if stops_pods {
-            self.describe_drain(node, &mut disruption);
-        }
-        let name = self.survey.registered_name(node);
-        let is_drained = matches!(disruption.drain, Drain::Planned { .. });
         let excused = self.excused(node, &disruption.action, attempt);
         let verify = Some(gate::until_works(&node.host, &excused));
         let mut guards = Guards { gate, verify, ..Guards::default() };
-        if is_drained {
-            guards.drain = self.via().map(|via| drain::step(via, name));
+        if stops_pods {
+            self.stop_pods(node, &mut disruption, &mut guards);
         }
+        let name = self.survey.registered_name(node);
+        let is_drained = matches!(disruption.drain, Drain::Planned { .. });
         // Without an API server, the survey could not see the cordon.
         let may_have_been_drained =
             attempt == NodeAttempt::Resumed && stops_pods && !self.has_api_server();
@@ -143,7 +139,7 @@ impl KubernetesRollout {
     }
 
     /// Returns true if a node does not work or takes no pods.
-    fn is_broken(&self, node: &NodeHost) -> bool {
+    pub(super) fn is_broken(&self, node: &NodeHost) -> bool {
         self.has_own_failure(node) || self.is_left_cordoned(node)
     }
 
@@ -203,104 +199,8 @@ impl KubernetesRollout {
         restart::until_another_is_ready(&node.host, &hosts)
     }
 
-    fn describe_drain(&self, node: &NodeHost, disruption: &mut Disruption) {
-        let pods = self.survey.pods(node);
-        let obstacle = self.why_not_drained(node);
-        disruption.drain = match obstacle {
-            Some(why) => Drain::Skipped(why),
-            None => Drain::Planned {
-                pods: pods.map(|pods| pods.to_evict.len()),
-                blockers: pods.map(drain::Pods::blockers).unwrap_or_default(),
-            },
-        };
-        // A pod that is not evicted starts again after a reboot, with its volumes.
-        if obstacle.is_some() && disruption.action != MachineAction::Remove {
-            return;
-        }
-        disruption.lost = match pods {
-            Some(pods) => pods.losses(&node.name),
-            None => vec![format!("{}: any emptyDir data and bare pods (not listed)", node.name)],
-        };
-    }
-
-    fn why_not_drained(&self, node: &NodeHost) -> Option<NoDrain> {
-        if self.cluster.unusable.contains(&node.name) {
-            return Some(NoDrain::Lost);
-        }
-        if !self.has_api_server_for(node) {
-            return Some(NoDrain::NoApiServer);
-        }
-        let Some(own) = self.survey.scheduling(node) else { return Some(NoDrain::NotRegistered) };
-        if own.ready == Ready::Unknown {
-            return Some(NoDrain::Lost);
-        }
-        if !self.has_room_for_pods_of(node, own) {
-            return Some(NoDrain::OnlySchedulable);
-        }
-        None
-    }
-
-    fn has_api_server(&self) -> bool {
+    pub(super) fn has_api_server(&self) -> bool {
         self.cluster.control_planes().any(|node| self.survey.may_serve(node))
-    }
-
-    /// Control plane nodes are repaired before the workers' turns. Otherwise, a run that resumes
-    /// while the only API server is still starting would reboot all workers without a drain.
-    fn has_api_server_for(&self, node: &NodeHost) -> bool {
-        if node.is_control_plane { self.has_api_server() } else { self.via().is_some() }
-    }
-
-    fn has_room_for_pods_of(&self, node: &NodeHost, own: &Scheduling) -> bool {
-        if self.joining.iter().any(|other| self.can_succeed(other, node)) {
-            return true;
-        }
-        let own_name = self.survey.registered_name(node);
-        let pods = self.survey.pods(node);
-        let is_tolerated = |taint: &String| {
-            if own.taints.contains(taint) {
-                return true;
-            }
-            // CoreDNS tolerates that one, which makes no room for the other pods.
-            if taint == CONTROL_PLANE_TAINT {
-                return pods.is_some_and(|pods| pods.all_tolerate(taint));
-            }
-            pods.is_some_and(|pods| pods.tolerate(taint))
-        };
-        // Kubernetes takes minutes to notice a dead node while its controller manager restarts, and
-        // would put the evicted pods there. Those of a node that leaves have nothing to lose.
-        let may_be_dead =
-            |name: &str| self.cluster.unusable.contains(name) && !self.leaving.contains(&node.name);
-        let others = self.survey.registered.iter().filter(|(name, _)| *name != own_name);
-        others
-            .filter(|(name, _)| !may_be_dead(name))
-            .filter(|(_, other)| other.taints.iter().all(is_tolerated))
-            .any(|(name, other)| self.takes_pods(name, other))
-    }
-
-    /// Returns true if a joining node takes the pods of another one.
-    fn can_succeed(&self, joining: &NodeHost, node: &NodeHost) -> bool {
-        if joining.host.address() == node.host.address() {
-            return false;
-        }
-        if !node.is_control_plane {
-            return !joining.is_control_plane;
-        }
-        // Only a removal waits for the joins, and not for one that needs the node's name.
-        self.leaving.contains(&node.name)
-            && joining.name != node.name
-            && self.cluster.untainted.contains(&joining.name)
-    }
-
-    fn takes_pods(&self, name: &str, node: &Scheduling) -> bool {
-        if self.leaving.contains(name) || node.cordon == Some(Cordon::Operator) {
-            return false;
-        }
-        if node.cordon.is_none() && node.ready == Ready::True {
-            return true;
-        }
-        let mut repaired =
-            self.cluster.nodes.iter().filter(|known| self.repaired.contains(&known.name));
-        repaired.any(|known| self.survey.registered_name(known) == name && self.is_broken(known))
     }
 
     /// Returns the failures that cannot be blamed on the change of a node.
@@ -332,5 +232,5 @@ pub fn blocked_warning(disruption: &Disruption) -> Option<Diagnostic> {
         disruption.name,
         disruption.blockers().join("; ")
     );
-    Some(Diagnostic::warning("Drain is blocked", detail).help(drain::BUDGET_HELP))
+    Some(Diagnostic::warning("Drain is blocked", detail).help(drain::BLOCKED_HELP))
 }

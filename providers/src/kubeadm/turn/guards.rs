@@ -15,6 +15,8 @@ pub struct Guards {
     pub verify: Option<Step>,
     /// The end of this drain, or of one that an earlier run has left.
     pub uncordon: Option<Step>,
+    /// The wait for the pods that can only run on this node.
+    pub await_pinned: Option<Step>,
 }
 
 /// The steps that differ between the changes of a node.
@@ -61,12 +63,14 @@ impl Guards {
             steps.extend(cleanup.clone());
             steps
         });
+        // A pod that does not come back is no reason to repeat the change, or to undo it.
+        cleanup.extend(self.await_pinned);
         Protection { before, checks, cleanup, rollback, ..Protection::default() }
     }
 
     /// Like [`Guards::around`], for a node that leaves, and so is neither verified nor uncordoned.
     pub(crate) fn around_removal(self, finish: Vec<Step>) -> Protection {
-        let guards = Guards { verify: None, uncordon: None, ..self };
+        let guards = Guards { verify: None, uncordon: None, await_pinned: None, ..self };
         guards.around(NodeWork { finish, ..NodeWork::default() })
     }
 }
@@ -95,16 +99,16 @@ mod tests {
 
     #[test]
     fn rollback_covers_the_change_and_its_checks_and_ends_like_the_change() {
-        let [gate, drain, verify, uncordon] =
-            ["gate", "drain", "verify", "uncordon"].map(|name| Some(step(name)));
+        let [gate, drain, verify, uncordon, await_pinned] =
+            ["gate", "drain", "verify", "uncordon", "pinned"].map(|name| Some(step(name)));
         let [prepare, back_up, change, prove, undo, finish] =
             ["prepare", "back-up", "change", "prove", "undo", "finish"]
                 .map(|name| vec![step(name)]);
         let work = NodeWork { prepare, back_up, change, prove, undo: Some(undo), finish };
         let mut steps = Vec::new();
-        let protection = Guards { gate, drain, verify, uncordon }.around(work);
+        let protection = Guards { gate, drain, verify, uncordon, await_pinned }.around(work);
         let rollback = protection.surround(&mut steps).unwrap();
-        let expected = "prepare gate drain gate back-up change verify prove uncordon finish";
+        let expected = "prepare gate drain gate back-up change verify prove uncordon finish pinned";
         assert_eq!(names(&steps), expected);
         assert_eq!(names(&steps[rollback.covers]), "change verify prove");
         assert_eq!(names(&rollback.steps), "undo verify uncordon finish");

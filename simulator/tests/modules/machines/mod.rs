@@ -1,7 +1,9 @@
 //! The rolling procedure for machines, on a member, two control plane nodes and two workers.
 
 mod api_proxy;
+mod apps;
 mod batches;
+mod in_repair;
 mod kills;
 mod left_alone;
 mod lost_state;

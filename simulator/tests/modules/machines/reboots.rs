@@ -47,14 +47,12 @@ async fn restart_replaces_the_components_of_only_the_named_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn cordon_of_an_operator_stays_and_the_only_schedulable_node_is_not_drained() {
+async fn cordon_of_an_operator_stays_and_the_other_node_is_drained_too() {
     let cluster = Cluster::running().await;
     cluster.simulation.workload(|workload| workload.cordon("worker0"));
     let order = cluster.roll(reboot(&["worker0", "worker1"])).await.unwrap();
-    let expected = [
-        "worker0 is drained (1 pod) and reboots",
-        "worker1 reboots without a drain: no other node is schedulable",
-    ];
+    let expected =
+        ["worker0 is drained (1 pod) and reboots", "worker1 is drained (1 pod) and reboots"];
     assert_eq!(descriptions(&order), expected);
     assert_eq!(cluster.cordoned(), ["worker0"]);
 }

@@ -1,5 +1,6 @@
 //! Nodes that leave the configuration.
 
+use quorate_engine::provider::machines::Loss;
 use quorate_engine::scope::PlanOptions;
 use quorate_engine::world::Op;
 use quorate_simulator::API_SERVER;
@@ -24,10 +25,7 @@ async fn removal_names_the_budget_and_the_losses_and_leaves_no_pod() {
         descriptions(&planned.disruptions),
         ["worker0 is drained (2 pods) and leaves Kubernetes"]
     );
-    let lost = [
-        "worker0: the emptyDir data of default/scratch",
-        "worker0: bare pods, which no controller recreates: default/scratch",
-    ];
+    let lost = [Loss::EmptyDir, Loss::BarePod].map(|loss| loss("default/scratch".to_owned()));
     assert_eq!(planned.disruptions[0].lost, lost);
     assert!(text(&planned.diagnostics).contains(blocker));
 

@@ -295,13 +295,13 @@ async fn worker_that_is_off_delays_only_itself() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn pods_are_not_evicted_to_an_unreachable_node_that_still_counts_as_ready() {
+async fn worker_is_drained_although_the_other_one_is_unreachable() {
     let cluster = Cluster::before_upgrade().await;
     cluster.host("worker1").fault(0, HostFault::Unreachable);
     let planned = cluster.bench.plan(&at(NEW)).await;
     let turns = descriptions(&planned.disruptions);
     let turn = turns.iter().find(|turn| turn.starts_with("worker0")).unwrap();
-    assert_contains(turn, "without a drain: no other node is schedulable");
+    assert_contains(turn, "worker0 is drained");
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,10 +3,10 @@
 //! The cordon and the record that it is Quorate's are one update. So no kill can leave a cordon
 //! that the next run takes for an operator's, even if that run has another state or arguments.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
 use super::pods::ignores_cordon;
 use crate::kube_formats::node_marks::set;
@@ -17,6 +17,23 @@ const CORDONED: &str = "quorate/cordoned";
 /// The annotation with the UIDs of the pods that ignored the cordon when the drain began. Their
 /// replacements may land on the same node, and evicting those too would never end.
 const EVICTING: &str = "quorate/evicting";
+/// The annotation with the [`Stalls`] of a node. It is in the cluster for the same reason as the
+/// cordon's: the next run may be another command, with another state.
+const STALLED: &str = "quorate/stalled";
+
+/// The apps that have kept a drain waiting until its timeout, by their names.
+pub(crate) type Stalls = BTreeMap<String, Obstacle>;
+
+/// What keeps an app from allowing an eviction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Obstacle {
+    /// No node takes one of its pods.
+    Unschedulable,
+    /// One of its pods is slow or broken.
+    NotReady,
+    /// Its pods cannot be listed.
+    Uncounted,
+}
 
 /// Marks the beginning of the drain of a node with these pods.
 pub(super) fn begin(node: &mut Json, pods: &[Json]) {
@@ -39,6 +56,28 @@ pub(super) fn end(node: &mut Json) {
     if annotations.remove(CORDONED).is_some() {
         set(node, &["spec", "unschedulable"], false.into());
     }
+}
+
+/// Records the apps that have stopped a drain. Those of earlier drains stay, or two apps could take
+/// turns at stopping it.
+pub(super) fn record_stalls(node: &mut Json, stalls: Stalls) {
+    if stalls.is_empty() {
+        return;
+    }
+    let mut all = stalls_of(node);
+    all.extend(stalls);
+    set(node, &["metadata", "annotations", STALLED], json!(all).to_string().into());
+}
+
+/// Undoes [`record_stalls`], once the node has had its turn.
+pub(super) fn forget_stalls(node: &mut Json) {
+    if let Some(Json::Object(annotations)) = node.pointer_mut("/metadata/annotations") {
+        annotations.remove(STALLED);
+    }
+}
+
+fn stalls_of(node: &Json) -> Stalls {
+    annotation(node, STALLED).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
 }
 
 /// Returns true for a pod that has come to a node in spite of its drain.
@@ -74,6 +113,8 @@ pub(crate) struct Scheduling {
     pub cordon: Option<Cordon>,
     /// The keys of the taints that keep pods away, except those that mirror its conditions.
     pub taints: BTreeSet<String>,
+    /// The apps that have stopped its drain since its last turn.
+    pub stalls: Stalls,
 }
 
 impl Scheduling {
@@ -94,6 +135,7 @@ impl Scheduling {
             .filter(|taint| taint["effect"] != "PreferNoSchedule")
             .filter_map(|taint| taint["key"].as_str())
             .filter(|key| !key.starts_with("node.kubernetes.io/"));
-        Scheduling { ready, cordon, taints: taints.map(str::to_owned).collect() }
+        let taints = taints.map(str::to_owned).collect();
+        Scheduling { ready, cordon, taints, stalls: stalls_of(node) }
     }
 }

@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
+use quorate_engine::provider::machines::Loss;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::app::{Controller, has_ended, is_terminating, labels_of, tolerates_cordon};
+use super::budget::Budget;
+use super::census::Budgets;
 use super::cordon::{self, Ready, Scheduling};
+use super::pin::has_node_in_template;
 use crate::kube_formats::node_marks::set;
 use crate::kubeadm::api::response::elements;
 
@@ -28,30 +33,39 @@ pub(crate) struct Pods {
 
 /// A pod that a drain evicts.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct EvictedPod {
+pub(crate) struct EvictedPod {
     pub(super) namespace: String,
     pub(super) name: String,
     /// Its UID. A StatefulSet gives its name to its replacement.
-    pub uid: String,
+    pub(super) uid: String,
     pub(super) is_terminating: bool,
     /// What can keep it from going away once it is evicted, such as `the finalizer a/b`.
     delayed_by: Vec<String>,
-    has_controller: bool,
+    pub(super) controller: Option<Controller>,
+    /// The name of its app.
+    pub(super) app: Option<String>,
     has_empty_dir: bool,
     /// The keys of its tolerations. An empty one matches every taint.
     tolerated: Vec<String>,
-    /// The name of a disruption budget that covers it and allows no disruption.
-    blocked_by: Option<String>,
+    /// A disruption budget that covers it.
+    pub(super) budget: Option<Budget>,
+    /// The API server asks no budget about a pod that has not started.
+    is_pending: bool,
 }
 
 impl Pods {
-    /// Reads a Node, its Pod objects and the cluster's PodDisruptionBudget objects.
-    pub fn of(node: &Json, pods: &[Json], budgets: &[Json]) -> Pods {
+    /// Reads a Node and its Pod objects.
+    pub(super) fn of(node: &Json, pods: &[Json], budgets: &Budgets) -> Pods {
         let to_evict = pods.iter().filter(|pod| must_leave(node, pod));
         Pods {
             to_evict: to_evict.map(|pod| EvictedPod::of(pod, budgets)).collect(),
             test_image: pods.iter().find_map(test_image),
         }
+    }
+
+    /// Returns the names of the apps that the pods belong to, by their namespace.
+    pub fn apps(&self) -> impl Iterator<Item = (&String, &String)> {
+        self.to_evict.iter().filter_map(|pod| Some((&pod.namespace, pod.app.as_ref()?)))
     }
 
     /// Returns true if any of the pods may tolerate a taint with this key.
@@ -67,9 +81,10 @@ impl Pods {
     /// Names each disruption budget that allows no eviction now, with its pods.
     pub fn blockers(&self) -> Vec<String> {
         let mut by_budget: BTreeMap<String, Vec<&EvictedPod>> = BTreeMap::new();
-        for pod in self.to_evict.iter().filter(|pod| !pod.is_terminating) {
-            let Some(budget) = &pod.blocked_by else { continue };
-            by_budget.entry(format!("{}/{budget}", pod.namespace)).or_default().push(pod);
+        for pod in self.to_evict.iter().filter(|pod| !pod.is_terminating && !pod.is_pending) {
+            if let Some(Budget { name, allowed_now: 0, .. }) = &pod.budget {
+                by_budget.entry(format!("{}/{name}", pod.namespace)).or_default().push(pod);
+            }
         }
         let describe = |(budget, pods): (String, Vec<&EvictedPod>)| {
             format!("the disruption budget {budget} allows no eviction of {}", names(pods))
@@ -86,39 +101,38 @@ impl Pods {
         first_few(self.to_evict.iter().map(describe).collect())
     }
 
-    /// Describes what is permanently deleted with the pods of the node `name`.
-    pub fn losses(&self, name: &str) -> Vec<String> {
-        let mut lines = Vec::new();
-        let with_data = names(self.to_evict.iter().filter(|pod| pod.has_empty_dir));
-        if !with_data.is_empty() {
-            lines.push(format!("{name}: the emptyDir data of {with_data}"));
-        }
-        let bare = names(self.to_evict.iter().filter(|pod| !pod.has_controller));
-        if !bare.is_empty() {
-            lines.push(format!("{name}: bare pods, which no controller recreates: {bare}"));
-        }
-        lines
+    /// Lists what is permanently deleted with the pods.
+    pub fn losses(&self) -> Vec<Loss> {
+        let with_data = self.to_evict.iter().filter(|pod| pod.has_empty_dir);
+        let bare = self.to_evict.iter().filter(|pod| pod.controller.is_none());
+        let data = with_data.map(|pod| Loss::EmptyDir(pod.full_name()));
+        data.chain(bare.map(|pod| Loss::BarePod(pod.full_name()))).collect()
     }
 }
 
 impl EvictedPod {
-    fn of(pod: &Json, budgets: &[Json]) -> EvictedPod {
+    fn of(pod: &Json, budgets: &Budgets) -> EvictedPod {
         let metadata = &pod["metadata"];
         let text = |value: &Json| value.as_str().unwrap_or_default().to_owned();
         let mut volumes = elements(&pod["spec"]["volumes"]);
-        let budget = budgets.iter().find(|budget| blocks(budget, pod));
+        let namespace = text(&metadata["namespace"]);
+        let labels = labels_of(pod);
+        let controller = Controller::of(pod);
+        let mut budgets = budgets.get(&namespace).into_iter().flatten();
         EvictedPod {
-            namespace: text(&metadata["namespace"]),
             name: text(&metadata["name"]),
             uid: text(&metadata["uid"]),
             is_terminating: is_terminating(pod),
             delayed_by: delays(pod),
-            has_controller: controller(pod).is_some(),
+            app: controller.as_ref().and_then(|controller| controller.app(&namespace, &labels)),
+            controller,
             has_empty_dir: volumes.any(|volume| volume["emptyDir"].is_object()),
             tolerated: elements(&pod["spec"]["tolerations"])
                 .map(|toleration| text(&toleration["key"]))
                 .collect(),
-            blocked_by: budget.map(|budget| text(&budget["metadata"]["name"])),
+            budget: budgets.find(|budget| budget.covers(&labels)).cloned(),
+            is_pending: pod["status"]["phase"] == "Pending",
+            namespace,
         }
     }
 
@@ -135,17 +149,18 @@ fn names<'p>(pods: impl IntoIterator<Item = &'p EvictedPod>) -> String {
     first_few(pods.into_iter().map(EvictedPod::full_name).collect())
 }
 
-fn first_few(texts: Vec<String>) -> String {
+/// Lists the first texts, and counts the others.
+pub(crate) fn first_few(texts: Vec<String>) -> String {
     match texts.split_at_checked(MAX_NAMED) {
         None | Some((_, [])) => texts.join(", "),
         Some((first, rest)) => format!("{} and {} more", first.join(", "), rest.len()),
     }
 }
 
-/// Returns the fields of a Pod or a PodDisruptionBudget that a drain reads. A tenant can fill the
-/// others with megabytes, in each of thousands of objects.
+/// Returns the fields of a Pod that a drain reads. A tenant can fill the others with megabytes, in
+/// each of thousands of objects.
 pub(super) fn essentials(object: &Json) -> Json {
-    const FIELDS: [&[&str]; 15] = [
+    const FIELDS: [&[&str]; 13] = [
         &["metadata", "annotations", "kubernetes.io/config.mirror"],
         &["metadata", "deletionTimestamp"],
         &["metadata", "finalizers"],
@@ -155,11 +170,9 @@ pub(super) fn essentials(object: &Json) -> Json {
         &["metadata", "namespace"],
         &["metadata", "ownerReferences"],
         &["metadata", "uid"],
-        &["spec", "selector"],
         &["spec", "terminationGracePeriodSeconds"],
         &["spec", "tolerations"],
         &["spec", "volumes"],
-        &["status", "disruptionsAllowed"],
         &["status", "phase"],
     ];
     let mut kept = Json::Null;
@@ -190,11 +203,11 @@ fn must_leave(node: &Json, pod: &Json) -> bool {
     if pod["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string() {
         return false;
     }
-    if controller(pod) == Some("DaemonSet") {
+    if Controller::of(pod).is_some_and(|controller| controller.kind == "DaemonSet") {
         return false;
     }
     // Nothing of it runs, and its eviction would delete its logs.
-    if matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
+    if has_ended(pod) {
         return false;
     }
     // A broken node may never confirm the termination, and a reboot may be its repair.
@@ -204,58 +217,9 @@ fn must_leave(node: &Json, pod: &Json) -> bool {
     !cordon::has_returned(node, pod)
 }
 
-fn is_terminating(pod: &Json) -> bool {
-    pod["metadata"]["deletionTimestamp"].is_string()
-}
-
-/// Returns the kind of a pod's controller.
-fn controller(pod: &Json) -> Option<&str> {
-    let mut owners = elements(&pod["metadata"]["ownerReferences"]);
-    owners.find(|owner| owner["controller"] == true)?["kind"].as_str()
-}
-
 /// Returns true if a pod tolerates the taint of a cordon, or if its template names the node.
 pub(super) fn ignores_cordon(pod: &Json) -> bool {
-    let tolerates = |toleration: &Json| {
-        matches!(toleration["key"].as_str(), None | Some("node.kubernetes.io/unschedulable"))
-            && matches!(toleration["effect"].as_str(), None | Some("NoSchedule"))
-    };
-    let sets_node = |fields: &Json| {
-        fields["manager"] == "kube-controller-manager"
-            && fields["fieldsV1"]["f:spec"]["f:nodeName"].is_object()
-    };
-    elements(&pod["spec"]["tolerations"]).any(tolerates)
-        || elements(&pod["metadata"]["managedFields"]).any(sets_node)
-}
-
-/// Only explains a wait. The API server decides about each eviction.
-fn blocks(budget: &Json, pod: &Json) -> bool {
-    if budget["metadata"]["namespace"] != pod["metadata"]["namespace"] {
-        return false;
-    }
-    if pod["status"]["phase"] == "Pending" {
-        return false;
-    }
-    let allowed = budget["status"]["disruptionsAllowed"].as_u64().unwrap_or(0);
-    allowed == 0 && selects(&budget["spec"]["selector"], &pod["metadata"]["labels"])
-}
-
-/// In `policy/v1`, an empty selector matches every pod, and a missing one matches none.
-fn selects(selector: &Json, labels: &Json) -> bool {
-    let holds = |expression: &Json| {
-        let label = &labels[expression["key"].as_str().unwrap_or_default()];
-        let is_listed = elements(&expression["values"]).any(|value| value == label);
-        match expression["operator"].as_str() {
-            Some("In") => is_listed,
-            Some("NotIn") => !is_listed,
-            Some("Exists") => !label.is_null(),
-            _ => label.is_null(),
-        }
-    };
-    let mut required = selector["matchLabels"].as_object().into_iter().flatten();
-    selector.is_object()
-        && required.all(|(key, value)| labels[key] == *value)
-        && elements(&selector["matchExpressions"]).all(holds)
+    tolerates_cordon(pod) || has_node_in_template(pod)
 }
 
 fn test_image(pod: &Json) -> Option<String> {
@@ -280,24 +244,6 @@ mod tests {
 
     fn node(ready: &str) -> Json {
         json!({ "status": { "conditions": [{ "type": "Ready", "status": ready }] } })
-    }
-
-    #[test]
-    fn selector_follows_the_rules_of_policy_v1() {
-        let expression = |key: &str, operator: &str| json!({ "matchExpressions": [{ "key": key, "operator": operator, "values": ["web"] }] });
-        for (selector, expected) in [
-            (Json::Null, false),
-            (json!({}), true),
-            (json!({ "matchLabels": { "app": "web" } }), true),
-            (json!({ "matchLabels": { "app": "web", "tier": "db" } }), false),
-            (expression("app", "In"), true),
-            (expression("app", "NotIn"), false),
-            (expression("tier", "NotIn"), true),
-            (expression("tier", "Exists"), false),
-            (expression("tier", "DoesNotExist"), true),
-        ] {
-            assert_eq!(selects(&selector, &json!({ "app": "web" })), expected, "{selector}");
-        }
     }
 
     #[test]

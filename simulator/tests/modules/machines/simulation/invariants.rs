@@ -2,7 +2,7 @@
 //! simulated machines. Of a plan, only what it has announced to the operator counts.
 
 use quorate_engine::diag::{Diagnostic, Diagnostics, Fault, Severity};
-use quorate_engine::provider::machines::{Disruption, Drain};
+use quorate_engine::provider::machines::{Disruption, Drain, NoDrain};
 use quorate_engine::world::{Expect, Op, Step, UnitVerb};
 use quorate_simulator::{API_SERVER, RUNTIME_CONFIG};
 use quorate_transport::fake::World;
@@ -70,6 +70,35 @@ impl Run {
             return Err("an API server cannot read all Secrets".to_owned());
         }
         Ok(())
+    }
+
+    /// Checks that a command has taken down only the apps that its plan has named, or that had no
+    /// `ready` pod before it.
+    pub fn check_apps(
+        &self,
+        announced: &[Disruption],
+        ready: &[(String, usize)],
+    ) -> Result<(), String> {
+        let mut outages = self.cluster.simulation.workload(|workload| {
+            // The owner of an app gives it new volumes for those that have left with a node.
+            workload.apps.replace_lost_volumes(&self.desired.nodes());
+            std::mem::take(&mut workload.apps.outages)
+        });
+        // The plan then says that any pod on that node stops.
+        let is_undrained = |turn: &Disruption| {
+            matches!(turn.drain, Drain::Skipped(NoDrain::NoApiServer | NoDrain::OnlySchedulable))
+        };
+        if announced.iter().any(is_undrained) {
+            return Ok(());
+        }
+        for forecast in announced.iter().filter_map(|turn| turn.apps.as_ref()) {
+            outages.retain(|app| forecast.down.iter().all(|named| named.app != *app));
+        }
+        outages.retain(|app| !ready.contains(&(app.clone(), 0)));
+        match outages.first() {
+            Some(app) => Err(format!("an app went down unannounced | {app}")),
+            None => Ok(()),
+        }
     }
 
     /// Checks that each of the `nodes` has its programs, that no other one is registered, and that

@@ -27,6 +27,7 @@ fn simulate(seed: u64, events: &[u64]) -> RunResult {
         let has_workers = seed % 2 == 1;
         let mut run = Run::new(has_workers, shared);
         run.cluster.bench.latency.seed = Some(seed);
+        run.deploy_apps(&mut Rng(seed));
         for event in events {
             run.event(&mut Rng(event)).await?;
         }

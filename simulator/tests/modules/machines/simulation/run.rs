@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::provider::machines::Disruption;
 use quorate_engine::scope::PlanOptions;
+use quorate_simulator::{App, Placement};
 
 use super::desired::{Desired, MACHINES, WORKERS};
 use super::invariants::{check_failure, check_refusal};
@@ -14,7 +15,8 @@ use crate::commands::PendingPlan;
 use crate::fixture::Fixture;
 use crate::machines::kills::Kill;
 use crate::machines::{Cluster, reboot};
-use crate::{seeds, text};
+use crate::seeds::{self, Rng};
+use crate::text;
 
 /// What has happened in a run, for the report of its failure.
 pub(super) type Trace = Arc<Mutex<String>>;
@@ -87,6 +89,26 @@ impl Run {
             used,
             lost: Vec::new(),
             trace,
+        }
+    }
+
+    /// Adds apps of each shape, on random nodes.
+    pub fn deploy_apps(&self, rng: &mut Rng) {
+        let nodes = self.desired.nodes();
+        for name in ["a", "b", "c"] {
+            let replicas = rng.pick(&[1, 2, 2, 3, 8]);
+            let app = App {
+                start: Duration::from_secs(rng.pick(&[1, 20, 40])),
+                min_available: rng.pick(&[None, None, None, Some(0), Some(replicas - 1)]),
+                ..App::slow(name)
+            };
+            // A budget rightly blocks for good once several of its pods are tied to one node.
+            let has_volumes = app.min_available.is_none() && rng.below(3) == 0;
+            let placement = if has_volumes { Placement::LocalVolume } else { Placement::Anywhere };
+            let app = App { placement, ..app };
+            let on: Vec<&str> = (0..replicas).map(|_| rng.pick(&nodes)).collect();
+            self.log(format!("deploy {app:?} on {on:?}"));
+            self.cluster.simulation.workload(|workload| workload.apps.add(app, &on));
         }
     }
 
@@ -174,12 +196,14 @@ impl Run {
         for disruption in announced {
             self.log(format!("    {}", disruption.description()));
         }
+        let ready = self.cluster.simulation.workload(|workload| workload.apps.ready());
         self.watch_nodes();
         match kill {
             Some(kill) => drop(self.cluster.kill(kill, command).await),
             None => command.await,
         }
         self.cluster.finish_reboots();
+        self.check_apps(announced, &ready)?;
         self.check_command(announced)
     }
 
