@@ -12,6 +12,7 @@ mod access_kubernetes;
 mod add_ons_kubernetes;
 mod adopted_kubernetes;
 mod adoption;
+mod apps_kubernetes;
 mod backups;
 mod closed_network_kubernetes;
 mod compromised_worker;
