@@ -6,6 +6,7 @@ use quorate_engine::plan::{Action, Plan, PlannedObject};
 use quorate_engine::provider::machines::NodeAction;
 use quorate_engine::value::Value;
 
+use super::many_workers::{self, Machine};
 use super::{Access, AccessKind, Effect};
 use crate::review::groups::grouped;
 use crate::review::objects::{is_member_or_node, previous, text};
@@ -28,14 +29,17 @@ pub fn access(plan: &Plan) -> Vec<Access> {
     if !is_first_plan {
         for host in objects.filter_map(|object| object.change.after()).flat_map(connections) {
             if known.insert(host.clone()) {
-                lines.push(((Effect::Grant, "Quorate connects to a new host:"), host));
+                lines.push((
+                    (Effect::Grant, "Quorate connects to a new host:"),
+                    Machine { label: host, network: None },
+                ));
             }
         }
     }
-    let line = |((effect, lead), machines): ((Effect, &str), Vec<String>)| Access {
+    let line = |((effect, lead), machines): ((Effect, &str), Vec<Machine>)| Access {
         effect,
         kind: AccessKind::Host,
-        description: format!("{lead} {}", machines.join(", ")),
+        description: format!("{lead} {}", many_workers::list(machines)),
     };
     let mut access: Vec<Access> = grouped(lines).into_iter().map(line).collect();
     access.extend(new_kubelet_certificates(plan));
@@ -44,26 +48,28 @@ pub fn access(plan: &Plan) -> Vec<Access> {
 
 /// A node that joins again looks like a repair, and a compromised worker can ask for that.
 fn new_kubelet_certificates(plan: &Plan) -> Option<Access> {
-    let mut names = Vec::new();
+    let mut names = BTreeSet::new();
     for node in &plan.nodes {
         let joins_again =
             |action: &NodeAction| matches!(action, NodeAction::Rejoin | NodeAction::Replace { .. });
         // `kubeadm init` gives the first node of a rebuild its certificate.
         let is_first = node.actions().any(|action| *action == NodeAction::Rebuild);
         if node.actions().any(joins_again) && !is_first {
-            names.push(node.name.as_str());
+            names.insert(node.name.as_str());
         }
     }
     if names.is_empty() {
         return None;
     }
-    let description =
-        format!("A new kubelet certificate, for its own name only, goes to {}", names.join(", "));
+    let description = format!(
+        "A new kubelet certificate, for its own name only, goes to {}",
+        many_workers::names(names)
+    );
     Some(Access::grant(AccessKind::Certificate, description))
 }
 
 /// Returns the start of a sentence, and the machine that completes it.
-fn arrival_or_departure(object: &PlannedObject) -> Option<((Effect, &'static str), String)> {
+fn arrival_or_departure(object: &PlannedObject) -> Option<((Effect, &'static str), Machine)> {
     let (effect, attributes) = match (object.change.action(), previous(object)) {
         (Action::Create, None) => (Effect::Grant, object.change.after()?),
         (Action::Delete, Some(old)) => (Effect::Revoke, old),
@@ -77,7 +83,9 @@ fn arrival_or_departure(object: &PlannedObject) -> Option<((Effect, &'static str
         (Effect::Grant, false) => "The keys of Kubernetes are stored on",
         (_, false) => "Kubernetes no longer runs on",
     };
-    Some(((effect, lead), machine(object, attributes)))
+    let network =
+        if is_worker { attributes.attr("host").and_then(many_workers::network_of) } else { None };
+    Some(((effect, lead), Machine { label: machine(object, attributes), network }))
 }
 
 /// `infra3 (10.0.0.9)`, with the connection if that leads to another address.

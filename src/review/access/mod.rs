@@ -2,7 +2,8 @@
 //! who no longer can.
 //!
 //! The author of a change may want to hide it. So a setting counts as a change of access unless
-//! [`routine`] lists it, and no list of addresses, holders, images or grants is shortened.
+//! [`routine`] lists it, and no list of addresses, holders, images or grants is shortened. Only
+//! [`many_workers`] are counted.
 
 mod certificates;
 mod firewall;
@@ -11,6 +12,7 @@ mod imported_names;
 mod initial;
 mod listeners;
 mod manifests;
+mod many_workers;
 mod pod_network;
 mod recipients;
 mod resources;
@@ -170,7 +172,7 @@ pub fn of(plan: &Plan, comparisons: &[Comparison<'_>]) -> Vec<Access> {
         // What an object without a host shares, such as `kubeadm_cluster`, holds for all nodes.
         let hosts: Option<BTreeSet<&str>> = hosts.into_iter().collect();
         if let Some(hosts) = hosts.filter(|hosts| *hosts != member_hosts) {
-            access.description += &format!(" (on {})", Vec::from_iter(hosts).join(", "));
+            access.description += &format!(" (on {})", many_workers::names(hosts));
         }
         all.push(access);
     }
@@ -193,7 +195,7 @@ pub fn kubernetes_access(plan: &Plan) -> Vec<String> {
         .into_iter()
         .collect::<Option<BTreeSet<&str>>>()
     {
-        Some(hosts) => format!("{line} (on {})", Vec::from_iter(hosts).join(", ")),
+        Some(hosts) => format!("{line} (on {})", many_workers::names(hosts)),
         None => line,
     };
     grouped(lines).into_iter().map(with_hosts).collect()
