@@ -4,7 +4,7 @@ variable "pools" {
   type        = any
   default     = {}
   nullable    = false
-  description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `taints`, `kubelet_flags`, `max_unavailable` and `drain_timeout`."
+  description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `labels`, `taints`, `kubelet_flags`, `kubelet_configuration`, `max_unavailable` and `drain_timeout`."
 
   validation {
     condition     = try(alltrue([for name in keys(var.pools) : alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null])]), false)
@@ -13,6 +13,10 @@ variable "pools" {
   validation {
     condition     = try(alltrue([for pool in var.pools : length(setsubtract(keys(pool), local.pool_fields)) == 0]), true)
     error_message = "A pool can have only these fields: ${join(", ", local.pool_fields)}."
+  }
+  validation {
+    condition     = try(alltrue([for pool in var.pools : can(merge(lookup(pool, "labels", null), lookup(pool, "kubelet_configuration", null)))]), true)
+    error_message = "`labels` and `kubelet_configuration` must be maps: labels = { tier = \"web\" }."
   }
   validation {
     condition     = try(alltrue([for name in keys(var.pools) : can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", name))]), true)
@@ -30,7 +34,7 @@ variable "pools" {
 }
 
 locals {
-  pool_fields = ["workers", "taints", "kubelet_flags", "max_unavailable", "drain_timeout"]
+  pool_fields = ["workers", "labels", "taints", "kubelet_flags", "kubelet_configuration", "max_unavailable", "drain_timeout"]
 
   workers   = merge(var.workers, [for pool in var.pools : { for name, address in pool.workers : name => tostring(address) }]...)
   addresses = merge(var.nodes, local.workers)
@@ -49,8 +53,14 @@ locals {
     try(var.node_registration[name], {}),
   ] }
 
+  labels   = { for name, layers in local.layers : name => merge([for layer in layers : lookup(layer, "labels", null)]...) }
+  kubelets = { for name, layers in local.layers : name => merge([for layer in layers : lookup(layer, "kubelet_configuration", null)]...) }
+
+  # Labels and kubelet settings are merged key by key. Taints and flags are replaced as a whole.
   registration = { for name, layers in local.layers : name => {
     taints        = lookup(merge(layers...), "taints", null)
     kubelet_flags = lookup(merge(layers...), "kubelet_flags", null)
+    labels        = length(local.labels[name]) == 0 ? null : local.labels[name]
+    kubelet_patch = length(local.kubelets[name]) == 0 ? null : yamlencode(local.kubelets[name])
   } }
 }

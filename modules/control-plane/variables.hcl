@@ -78,15 +78,19 @@ variable "node_registration" {
   type        = any
   default     = {}
   nullable    = false
-  description = "The `taints` and `kubelet_flags` of all `nodes`, of all `workers`, or of one node by its name. With { nodes = { taints = [] } }, the control plane nodes take pods. Changed taints reach a running node. Changed flags are refused."
+  description = "The `labels`, `taints`, `kubelet_flags` and `kubelet_configuration` of all `nodes`, of all `workers`, or of one node by its name. With { nodes = { taints = [] } }, the control plane nodes take pods. A node's own entry wins over its pool, which wins over its role. Changed flags are refused on a running node, except for node-labels."
 
   validation {
     condition     = try(length(setsubtract(keys(var.node_registration), concat(["nodes", "workers"], keys(local.addresses)))) == 0, false)
     error_message = "Each key must be \"nodes\", \"workers\" or the name of a node: { nodes = { taints = [] } }."
   }
   validation {
-    condition     = try(alltrue([for entry in var.node_registration : length(setsubtract(keys(entry), ["taints", "kubelet_flags"])) == 0]), false)
-    error_message = "An entry can have only `taints` and `kubelet_flags`."
+    condition     = try(alltrue([for entry in var.node_registration : length(setsubtract(keys(entry), ["labels", "taints", "kubelet_flags", "kubelet_configuration"])) == 0]), false)
+    error_message = "An entry can have only `taints`, `labels`, `kubelet_flags` and `kubelet_configuration`."
+  }
+  validation {
+    condition     = try(alltrue([for entry in var.node_registration : can(merge(lookup(entry, "labels", null), lookup(entry, "kubelet_configuration", null)))]), true)
+    error_message = "`labels` and `kubelet_configuration` must be maps: labels = { tier = \"web\" }."
   }
 }
 

@@ -8,8 +8,9 @@
 use std::ops::Range;
 
 use quorate_engine::world::{Query, Reply};
+use quorate_providers::kube_formats::taint::Taint;
 use quorate_providers::kube_formats::yaml;
-use quorate_providers::kubeadm::ManifestEdit;
+use quorate_providers::kubeadm::{FlagsEdit, ManifestEdit};
 use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};
 use serde_json::{Value as Json, json};
@@ -17,6 +18,7 @@ use serde_json::{Value as Json, json};
 use super::{Inner, Simulation, kubernetes, upgrade};
 
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
+const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
 const CLIENT_CERTIFICATES: [&str; 3] = [
     "/etc/kubernetes/admin.conf",
@@ -133,6 +135,15 @@ impl Config {
         format!("KUBELET_KUBEADM_ARGS=\"{}\"\n", flags.join(" "))
     }
 
+    fn kubelet_flag(&self, name: &str) -> Option<&str> {
+        let mut flags = list(&self.node["nodeRegistration"]["kubeletExtraArgs"]);
+        flags.find(|flag| flag["name"] == name)?["value"].as_str()
+    }
+
+    fn patches(&self) -> Option<&str> {
+        self.node["patches"]["directory"].as_str()
+    }
+
     fn alt_names(&self) -> Vec<String> {
         let cluster = &self.settings.cluster;
         let endpoint = cluster["controlPlaneEndpoint"].as_str().unwrap_or_default();
@@ -170,6 +181,30 @@ pub(super) fn edit_manifest(world: &mut World, edit: &ManifestEdit) -> Result<()
     let edited = edit.apply(source)?;
     write(world, &edit.target(), edited);
     Ok(())
+}
+
+/// Edits the kubelet's flags as the real client does.
+pub(super) fn edit_flags(world: &mut World, edit: &FlagsEdit) {
+    if let Some(edited) = world.text(KUBELET_FLAGS).map(|text| edit.apply(text)) {
+        write(world, KUBELET_FLAGS, edited);
+    }
+}
+
+/// Writes the kubelet's configuration, with the patch in the directory `patches`.
+fn write_kubelet_config(world: &mut World, shared: &Json, patches: Option<&str>) {
+    let mut document = shared.clone();
+    if let Some(directory) = patches {
+        let patch = world.text(&format!("{directory}/kubeletconfiguration+merge.json"));
+        merge(&mut document, serde_json::from_str(patch.expect("the patch exists")).unwrap());
+    }
+    write(world, KUBELET_CONFIG, yaml::document(&document));
+}
+
+fn merge(document: &mut Json, patch: Json) {
+    let Json::Object(fields) = patch else { return *document = patch };
+    for (name, value) in fields {
+        merge(&mut document[name], value);
+    }
 }
 
 /// Returns true if a component with this manifest exits when it starts.
@@ -261,6 +296,18 @@ impl Inner {
         if self.clocks.now == 0 { DEFAULT_TIME } else { self.clocks.on(host) }
     }
 
+    /// Gives a new Node object the labels and the taints in the flags of its kubelet.
+    fn register_with_flags(&mut self, name: &str, config: &Config) {
+        let labels = config.kubelet_flag("node-labels").unwrap_or_default().split(',');
+        let labels = labels.filter_map(|label| label.split_once('='));
+        let labels = labels.map(|(key, value)| (key.to_owned(), value.into()));
+        self.kubernetes.labels.insert(name.to_owned(), labels.collect());
+        if let Some(taints) = config.kubelet_flag("register-with-taints") {
+            let taints = taints.split(',').map(|taint| json!(taint.parse::<Taint>().unwrap()));
+            self.workload.taints.insert(name.to_owned(), taints.collect());
+        }
+    }
+
     /// Runs kubeadm with these arguments. The fake host has already written the keys.
     pub(super) fn run_kubeadm(&mut self, host: &str, world: &mut World, arguments: &[&str]) {
         let position = arguments.iter().position(|word| *word == "--config");
@@ -277,15 +324,21 @@ impl Inner {
             let keeps_object = self.workload.has_updated_node(name);
             self.kubernetes.forget(host);
             kubernetes::register(world, name);
-            write(world, "/var/lib/kubelet/kubeadm-flags.env", config.kubelet_flags());
+            write(world, KUBELET_FLAGS, config.kubelet_flags());
             match config.node["nodeRegistration"].get("taints") {
                 _ if keeps_object && command == ["join"] => None,
                 Some(taints) => self.workload.taints.insert(name.to_owned(), taints.clone()),
                 None => self.workload.taints.remove(name),
             };
+            if !keeps_object || command == ["init"] {
+                self.register_with_flags(name, &config);
+            }
         }
         match command {
-            ["init"] => set_up(world, &config, config.validity(now)),
+            ["init"] => {
+                set_up(world, &config, config.validity(now));
+                write_kubelet_config(world, &config.settings.kubelet, config.patches());
+            }
             // The later phases.
             ["init", skipped] => {
                 let mut uploaded = config.settings;
@@ -302,7 +355,7 @@ impl Inner {
                 } else {
                     write(world, "/etc/kubernetes/pki/ca.crt", "the cluster's CA".to_owned());
                 }
-                write(world, KUBELET_CONFIG, yaml::document(&config.settings.kubelet));
+                write_kubelet_config(world, &config.settings.kubelet, config.patches());
             }
             ["init", "phase", "upload-config", "all"] => self.config_maps = Some(config.settings),
             ["init", "phase", "upload-config", "kubeadm"] => {
@@ -330,9 +383,9 @@ impl Inner {
                     renew_certificate(world, path, config.validity(now));
                 }
             }
-            ["upgrade", "node", "phase", "kubelet-config"] => {
-                let kubelet = &self.config_maps.as_ref().unwrap().kubelet;
-                write(world, KUBELET_CONFIG, yaml::document(kubelet));
+            ["upgrade", "node", "phase", "kubelet-config", options @ ..] => {
+                let patches = options.iter().find_map(|option| option.strip_prefix("--patches="));
+                write_kubelet_config(world, &self.config_maps.as_ref().unwrap().kubelet, patches);
             }
             ["config", "images", "pull"] => {}
             _ => panic!("kubeadm {command:?} is not simulated"),
@@ -353,7 +406,6 @@ fn set_up(world: &mut World, config: &Config, validity: std::ops::Range<i64>) {
     for [name, section, _] in COMPONENTS {
         write(world, &manifest_path(name), config.manifest(name, section));
     }
-    write(world, KUBELET_CONFIG, yaml::document(&config.settings.kubelet));
     if world.text(SERVING_CERTIFICATE).is_none() {
         world.put_named_certificate(SERVING_CERTIFICATE, validity.clone(), config.alt_names());
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_engine::world::{Connection, EndedRun, Ending, ProcessOf, Query, Reply, Runs};
 use quorate_providers::kube_formats::pod::flag_in;
 use quorate_transport::fake::World;
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
@@ -19,6 +19,7 @@ use super::objects::Objects;
 use super::{Inner, Simulation, upgrade};
 
 const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 const API_SERVER: &str = "kube-apiserver";
 /// The components and the ports of their probes.
 pub(super) const PORTS: [(&str, u16); 3] =
@@ -58,6 +59,8 @@ pub struct Kubernetes {
     /// What a compromised kubelet has written into its Node object: by node, values at JSON
     /// pointers.
     pub forged: Vec<(&'static str, &'static str, Json)>,
+    /// The labels of each Node object, by its name, except for kubeadm's role.
+    pub labels: BTreeMap<String, Map<String, Json>>,
     /// The minor version that has run without emulation after a soak period, and has stored objects
     /// that an older API server cannot read.
     pub(super) stored_minor: u32,
@@ -165,6 +168,7 @@ impl Kubernetes {
 
     /// Deletes a Node object, as does the restore of a snapshot from before its join.
     pub fn delete_node(&mut self, name: &str) {
+        self.labels.remove(name);
         for node in self.nodes.values_mut().filter(|node| node.name == name) {
             node.registration = Registration::Deleted;
         }
@@ -177,6 +181,13 @@ impl Kubernetes {
                 node.registration = Registration::Kubeadm;
             }
         }
+    }
+
+    /// Records the labels of a Node object that a client has updated.
+    pub(super) fn update_labels(&mut self, name: &str, node: &Json) {
+        let mut labels = node["metadata"]["labels"].as_object().cloned().unwrap_or_default();
+        labels.remove(CONTROL_PLANE_LABEL);
+        self.labels.insert(name.to_owned(), labels);
     }
 
     /// Forgets the Node object of a host that kubeadm sets up anew.
@@ -396,8 +407,11 @@ impl Inner {
             if let Some(version) = &node.kubelet_version {
                 object["status"]["nodeInfo"]["kubeletVersion"] = format!("v{version}").into();
             }
+            for (key, value) in faults.labels.get(&node.name).into_iter().flatten() {
+                object["metadata"]["labels"][key] = value.clone();
+            }
             if node.is_control_plane && node.registration == Registration::Kubeadm {
-                object["metadata"]["labels"]["node-role.kubernetes.io/control-plane"] = "".into();
+                object["metadata"]["labels"][CONTROL_PLANE_LABEL] = "".into();
             }
             if let Some(address) = &node.address {
                 object["status"]["addresses"] =

@@ -40,11 +40,11 @@ use quorate_providers::etcd_api::{
     self, Call, Header, ListedMember, MemberList, Request, Rpc, Status,
 };
 use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
-use quorate_providers::kubeadm::ManifestEdit;
 use quorate_providers::kubeadm::api::bindings::SetBinding;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
 use quorate_providers::kubeadm::api::objects::ApplyObject;
 use quorate_providers::kubeadm::spec::encryption_config::layout::EncryptionKey;
+use quorate_providers::kubeadm::{FlagsEdit, ManifestEdit};
 use quorate_providers::service_clients::ServiceClients;
 use quorate_transport::Hosts;
 use quorate_transport::fake::{Fakes, ServiceSimulator, World};
@@ -771,6 +771,9 @@ impl ServiceSimulator for Simulation {
             }
             if call.get("SpreadDns").is_some() {
                 self.inner().spread_dns();
+            }
+            if let Ok(edit) = FlagsEdit::deserialize(&call["EditKubeletFlags"]) {
+                kubeadm::edit_flags(world, &edit);
             }
             if let Ok(edit) = ManifestEdit::deserialize(&call["EditManifest"]) {
                 return kubeadm::edit_manifest(world, &edit);

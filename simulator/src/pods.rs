@@ -261,6 +261,7 @@ impl ApiServer for Simulation {
         if node["metadata"]["labels"].get("node-role.kubernetes.io/control-plane").is_some() {
             inner.kubernetes.mark(name);
         }
+        inner.kubernetes.update_labels(name, node);
         inner.workload.taints.insert(name.to_owned(), node["spec"]["taints"].clone());
         inner.workload.updated_nodes.insert(name.to_owned(), node.clone());
         Ok(response(200, node))

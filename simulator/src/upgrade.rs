@@ -120,7 +120,9 @@ impl Inner {
                 self.kubernetes.kube_proxy = Some(version);
             }
         }
-        self.run_kubeadm(host, world, &["upgrade", "node", "phase", "kubelet-config"]);
+        let mut last_phase = vec!["upgrade", "node", "phase", "kubelet-config"];
+        last_phase.extend(options);
+        self.run_kubeadm(host, world, &last_phase);
     }
 
     fn upgrade_components(&mut self, host: &str, world: &mut World) {

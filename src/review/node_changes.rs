@@ -21,6 +21,10 @@ use super::settings::{Baseline, Comparison, Setting};
 use super::{creation, folded};
 use crate::wording::text::{count, some_of};
 
+/// The routine settings in which the nodes of a cluster differ.
+const SETTINGS_OF_SOME_NODES: [&str; 4] =
+    ["drain_timeout", "kubelet_patch", "max_unavailable", "pool"];
+
 /// Describes what a restore does to Kubernetes. It changes no setting.
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
     let objects: Vec<&PlannedObject> =
@@ -131,6 +135,7 @@ fn settings<'c>(
     omits_version: bool,
 ) -> Vec<Described> {
     let mut lines = BTreeSet::new();
+    let mut of_some_nodes = Vec::new();
     let mut under_access = BTreeSet::new();
     for comparison in comparisons {
         if !is_kubeadm(comparison.object) {
@@ -143,12 +148,18 @@ fn settings<'c>(
             if omits_version && is_version {
                 continue;
             }
-            if is_routine(comparison, setting) {
-                lines.insert((ChangeKind::Reconfigure, format!("Change {setting}")));
-            } else {
+            if !is_routine(comparison, setting) {
                 under_access.insert(brief_name(setting));
+            } else if SETTINGS_OF_SOME_NODES.contains(&&*setting.attribute) {
+                of_some_nodes.push((format!("Change {setting}"), host_of(comparison.object)));
+            } else {
+                lines.insert((ChangeKind::Reconfigure, format!("Change {setting}")));
             }
         }
+    }
+    for (line, hosts) in grouped(of_some_nodes) {
+        let hosts = some_of(hosts.into_iter().flatten());
+        lines.insert((ChangeKind::Reconfigure, format!("{line} (on {hosts})")));
     }
     let mut lines: Vec<Described> = lines.into_iter().collect();
     if !under_access.is_empty() {

@@ -342,6 +342,7 @@ impl Review<'_> {
             (_, "extra_args") if setting.key == "wal-dir" => false,
             (_, "extra_args" | "extra_envs" | "unit_settings") => is_routine(comparison, setting),
             (_, "cluster_configuration" | "kubelet_configuration" | "control_plane_files") => true,
+            (ResourceType::KubeadmJoin, "labels") | (_, "kubelet_patch") => true,
             (_, "taints" | "pool" | "max_unavailable" | "drain_timeout") => true,
             // Once Secrets are encrypted, the list of keys cannot become empty again.
             (_, "encryption_keys") => setting.old.is_some(),

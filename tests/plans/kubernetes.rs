@@ -282,3 +282,43 @@ async fn new_worker_has_no_old_values() {
     let expected = r#"Kubernetes, kubelet_flags.max-pods: (unset) -> "9" (on w2)"#;
     assert_eq!(Vec::from_iter(settings.map(|line| &line["description"])), [expected]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn many_new_workers_are_counted() {
+    let names = Vec::from_iter((0..30).map(|number| format!("web{number}")));
+    let addresses = Vec::from_iter((0..30).map(|number| format!("10.0.2.{}", number + 1)));
+    let pool = r#"pools = { web = {
+        workers = local.web
+        labels  = { tier = "web" }
+        kubelet_configuration = { readOnlyPort = 10255 }
+    } }"#;
+    let web = r#"locals {
+        web = { for number in range(30) : "web${number}" => "10.0.2.${number + 1}" }
+    }"#;
+    let hcl = hcl(pool)
+        .replace(r#"toset(["infra0", "#, r#"setunion(keys(local.web), ["infra0", "#)
+        .replace("local.workers)", "local.workers, local.web)");
+    let of_pool = names.iter().zip(&addresses).map(|(name, address)| (&**name, &**address));
+    let cluster = SimulatedCluster::of(&Vec::from_iter(HOSTS.into_iter().chain(of_pool)));
+    for unit in ["containerd.service", "haproxy.service"] {
+        cluster.fakes[3].unit(unit, "active", "enabled", &[]);
+    }
+    let plan = cluster.plan(&(hcl + web), Goal::Converge, NOW).await;
+    let words = Vec::from_iter(summary(&plan).split_whitespace()).join(" ");
+    assert!(words.contains("can be placed on 33 workers"), "{plan}");
+    assert!(words.contains("kubelet_configuration.readOnlyPort"), "{plan}");
+    assert!(words.contains("and 23 more)") && !words.contains("web29"), "{plan}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn move_to_a_pool_names_its_workers() {
+    let cluster = running(&hcl("")).await;
+    let pool = r#"pools = { gpu = {
+        workers = { w1 = "10.0.1.4", w2 = "10.0.1.5" }
+        labels  = { tier = "gpu" }
+        taints  = ["gpu=yes:NoSchedule"]
+        kubelet_configuration = { maxPods = 30 }
+    } }"#;
+    let moved = hcl(pool).replace("workers = local.workers", r#"workers = { w0 = "10.0.1.3" }"#);
+    golden("kubernetes-pool", &cluster.plan(&moved, Goal::Converge, NOW).await);
+}

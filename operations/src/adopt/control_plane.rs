@@ -196,7 +196,8 @@ impl AdoptedControlPlane {
         let RunningControlPlane { unlisted_workers, unmanaged_files, endpoint, .. } = &self.running;
         let mut warnings = Vec::new();
         if !unlisted_workers.is_empty() {
-            let detail = format!("These are not in `workers`:{}", rows(unlisted_workers));
+            let detail =
+                format!("These are neither in `workers` nor in a pool:{}", rows(unlisted_workers));
             let help = "Quorate leaves them alone, so upgrade their kubelets yourself. It refuses \
                         an upgrade of the control plane that they are too old for.";
             warnings.push(Diagnostic::warning("Some workers are not adopted", detail).help(help));

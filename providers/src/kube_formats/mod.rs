@@ -12,6 +12,7 @@ pub(crate) mod flag_files;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub(crate) mod kubelet_fields;
+pub(crate) mod label;
 pub mod manifest;
 pub mod node_marks;
 pub mod pod;

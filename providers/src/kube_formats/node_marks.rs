@@ -1,9 +1,10 @@
-//! What kubeadm adds to the Node object that a kubelet has created.
+//! What kubeadm and Quorate add to the Node object that a kubelet has created.
 //! (kubernetes.io: "Well-Known Labels, Annotations and Taints")
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
+use crate::kube_formats::label::LabelChange;
 use crate::kube_formats::taint::TaintChange;
 
 /// The label of a control plane node.
@@ -13,9 +14,10 @@ const NO_LOAD_BALANCERS_LABEL: &str = "node.kubernetes.io/exclude-from-external-
 const CRI_SOCKET_ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 
 /// The labels, the taints and the annotation of one node.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct NodeMarks {
     pub(crate) is_control_plane: bool,
+    pub(crate) labels: LabelChange,
     pub(crate) taints: Option<TaintChange>,
     pub(crate) cri_socket: Option<String>,
 }
@@ -27,6 +29,7 @@ impl NodeMarks {
             set(node, &["metadata", "labels", CONTROL_PLANE_LABEL], "".into());
             set(node, &["metadata", "labels", NO_LOAD_BALANCERS_LABEL], "".into());
         }
+        self.labels.edit(node);
         if let Some(taints) = &self.taints {
             taints.edit(node);
         }

@@ -2,21 +2,19 @@
 
 use std::fmt;
 use std::str::FromStr;
-use std::sync::LazyLock;
 
-use regex::Regex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
+use super::label;
+
 /// The key of the taint that kubeadm gives a control plane node.
 pub(crate) const CONTROL_PLANE_TAINT: &str = "node-role.kubernetes.io/control-plane";
-/// A key without its prefix, or a value. (kubernetes.io: "Labels and Selectors")
-const NAME: &str = "[A-Za-z0-9]([-_.A-Za-z0-9]{0,61}[A-Za-z0-9])?";
-const DNS_LABEL: &str = "[a-z0-9]([-a-z0-9]*[a-z0-9])?";
-
-/// `KEY` or `KEY=VALUE`. Each plan parses the taints of every node several times.
-static KEY_AND_VALUE: LazyLock<Result<Regex, regex::Error>> =
-    LazyLock::new(|| Regex::new(&format!(r"^({DNS_LABEL}(\.{DNS_LABEL})*/)?{NAME}(=({NAME})?)?$")));
+/// The key of the taint with which a node registers if it has labels that only the API can give it.
+const UNLABELED_TAINT: &str = "quorate/unlabeled";
+/// The taints that controllers or Quorate add and remove begin with these.
+const TRANSIENT_TAINTS: [&str; 3] =
+    ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/", UNLABELED_TAINT];
 
 /// What a taint does to the pods that do not tolerate it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +40,22 @@ impl Taint {
         Taint { key, value: String::new(), effect: Effect::NoSchedule }
     }
 
+    /// Returns the taint that keeps pods away from a new Node object until it has its labels.
+    pub(crate) fn until_labeled() -> Taint {
+        Taint { key: UNLABELED_TAINT.to_owned(), value: String::new(), effect: Effect::NoSchedule }
+    }
+
+    /// Returns the taints of a Node object.
+    pub(crate) fn all_of(node: &Json) -> Vec<Taint> {
+        let taints = node["spec"]["taints"].as_array().into_iter().flatten();
+        taints.filter_map(|taint| Taint::deserialize(taint).ok()).collect()
+    }
+
+    /// Returns false for a taint that mirrors the state of a node, and goes away by itself.
+    pub(crate) fn is_lasting(&self) -> bool {
+        !TRANSIENT_TAINTS.iter().any(|prefix| self.key.starts_with(prefix))
+    }
+
     /// Returns true if the taint also deletes running pods.
     pub fn evicts(&self) -> bool {
         self.effect == Effect::NoExecute
@@ -65,10 +79,10 @@ impl FromStr for Taint {
         };
         let (pair, effect) = text.split_once(':').ok_or_else(invalid)?;
         let effect = Effect::deserialize(json!(effect)).map_err(|_| invalid())?;
-        if !KEY_AND_VALUE.as_ref().is_ok_and(|regex| regex.is_match(pair)) {
+        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if !label::is_key(key) || !label::is_value(value) {
             return Err(invalid());
         }
-        let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         Ok(Taint { key: key.to_owned(), value: value.to_owned(), effect })
     }
 }

@@ -40,6 +40,7 @@ pub use self::resource::cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use self::resource::external_etcd::KubeadmExternalEtcd;
 pub(crate) use self::resource::external_etcd::{UsedEtcd, switch_to_external_etcd};
 pub use self::resource::join::KubeadmJoin;
+pub use self::resource::join::flags_file::FlagsEdit;
 pub use self::resource::manifest::KubernetesManifest;
 pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;

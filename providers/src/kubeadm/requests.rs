@@ -20,6 +20,7 @@ use crate::kubeadm::observe::health::Purpose;
 use crate::kubeadm::observe::in_effect::Expected;
 use crate::kubeadm::observe::reading::ReadingRequest;
 use crate::kubeadm::observe::startup::NodeStop;
+use crate::kubeadm::resource::join::flags_file::FlagsEdit;
 use crate::kubeadm::turn::manifest_edit::ManifestEdit;
 
 /// A request to a Kubernetes node, or to the API server on it.
@@ -65,6 +66,8 @@ impl ApiServerCall {
         if let Some(edit) = self.of_kind::<NodeEdit>() {
             edit.run(caller).await
         } else if let Some(edit) = self.of_kind::<ManifestEdit>() {
+            edit.run(caller).await
+        } else if let Some(edit) = self.of_kind::<FlagsEdit>() {
             edit.run(caller).await
         } else if let Some(request) = self.of_kind::<ApplyObject>() {
             Box::pin(request.run(caller)).await

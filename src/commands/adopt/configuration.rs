@@ -133,7 +133,9 @@ value = module.etcd.endpoints
 fn kubernetes(adopted: &AdoptedControlPlane, user: Option<&str>) -> String {
     let running = &adopted.running;
     let addresses = |nodes: &[AdoptedNode]| {
-        literal(&Value::object(nodes.iter().map(|node| (&*node.name, Value::from(&*node.address)))))
+        // The input `pools` has the others.
+        let listed = nodes.iter().filter(|node| !node.is_in_pool());
+        literal(&Value::object(listed.map(|node| (&*node.name, Value::from(&*node.address)))))
     };
     let places = running.nodes.iter().chain(&running.workers).filter_map(|node| {
         let reached_at = adopted.reached_at.get(&node.name)?;

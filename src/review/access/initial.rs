@@ -62,8 +62,8 @@ pub(super) fn is_harmless(comparison: &Comparison<'_>, setting: &Setting) -> boo
             first != Some("identity")
         }
         (ContainerRuntime, "sandbox_image") => value.starts_with("registry.k8s.io/pause:"),
-        // A node's first taints move no pod.
-        (_, "taints") => true,
+        // A node's first labels and taints move no pod.
+        (KubeadmJoin, "labels") | (_, "taints") => true,
         _ => false,
     }
 }

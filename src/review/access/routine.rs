@@ -160,7 +160,7 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
         (_, "cluster_configuration") => is_routine_cluster_field(setting),
         (HostKernel, "sysctls") => setting.key.starts_with("fs.inotify."),
         (ContainerRuntime, "containerd" | "runc" | "cni_plugins") => setting.key == "version",
-        (_, "kubelet_configuration") => is_routine_kubelet_field(setting),
+        (_, "kubelet_configuration" | "kubelet_patch") => is_routine_kubelet_field(setting),
         (
             _,
             "kubernetes_version"

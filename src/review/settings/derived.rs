@@ -199,7 +199,9 @@ fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool 
         (KubeadmExternalEtcd, "member_settings") | (PkiCertificate, "address") => true,
         // Each `kubeadm_join` shows its own.
         (KubeadmCluster, "node_registration") => true,
-        (KubeadmJoin, "taints" | "kubelet_flags") => false,
+        (KubeadmJoin, "labels" | "taints" | "kubelet_flags") => false,
+        // The `kubeadm_node` of a running node shows it.
+        (KubeadmJoin, "kubelet_patch") => !comparison.is_new(),
         // These take the user's inputs as they are. Other new objects only connect the module.
         (PkiCa | KubeadmCluster, _) | (HostPackage, "names") => false,
         _ => comparison.is_new(),

@@ -25,7 +25,8 @@ use super::value_diff::names;
 pub use setting::{Elements, Setting};
 
 /// The attributes that contain a Kubernetes document as YAML.
-pub const KUBERNETES_DOCUMENTS: [&str; 2] = ["cluster_configuration", "kubelet_configuration"];
+pub const KUBERNETES_DOCUMENTS: [&str; 3] =
+    ["cluster_configuration", "kubelet_configuration", "kubelet_patch"];
 
 /// What an object is compared with.
 #[derive(Clone, Copy)]

@@ -101,6 +101,8 @@ impl Setting {
             (attribute, "") => attribute.to_owned(),
             ("extra_args", flag) => format!("--{flag}"),
             ("cluster_configuration", field) => field.to_owned(),
+            // The input has this name in a pool, and in an entry of `node_registration`.
+            ("kubelet_patch", field) => format!("kubelet_configuration.{field}"),
             ("control_plane_files", path) => format!("the file {path}"),
             (attribute, key) => format!("{attribute}.{key}"),
         }

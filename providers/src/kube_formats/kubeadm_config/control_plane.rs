@@ -71,6 +71,8 @@ pub(crate) struct NodeSettings<'a> {
     pub cri_socket: Option<&'a str>,
     pub taints: Option<Vec<Taint>>,
     pub kubelet_flags: BTreeMap<String, String>,
+    /// The directory with the patches for the files that kubeadm generates.
+    pub patches: Option<&'a str>,
 }
 
 impl Settings {
@@ -199,6 +201,7 @@ impl Settings {
             "bootstrapTokens": tokens,
             "localAPIEndpoint": { "advertiseAddress": node.advertise_address },
             "nodeRegistration": self.node_registration(node),
+            "patches": node.patches.map(|directory| json!({ "directory": directory })),
         });
         let kubelet = yaml::document(&self.kubelet.clone().into());
         format!("{}---\n{kubelet}", two_documents(init, &self.with_etcd(etcd)))
@@ -214,6 +217,7 @@ impl Settings {
             "controlPlane": node.advertise_address.map(local),
             "discovery": { "file": { "kubeConfigPath": discovery_file } },
             "nodeRegistration": self.node_registration(node),
+            "patches": node.patches.map(|directory| json!({ "directory": directory })),
         });
         yaml::document(&without_nulls(join))
     }

@@ -6,6 +6,7 @@
 
 mod files;
 mod nodes;
+mod pools;
 pub(crate) mod settings;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -31,7 +32,7 @@ pub use self::nodes::AdoptedNode;
 pub struct RunningControlPlane {
     /// The control plane nodes, by name.
     pub nodes: Vec<AdoptedNode>,
-    /// The workers that have the same settings, by name.
+    /// The workers, by name, including those in the input `pools`.
     pub workers: Vec<AdoptedNode>,
     /// True if each API server uses only the member on its own host.
     pub is_stacked: bool,
@@ -90,10 +91,11 @@ pub async fn discover(
 
     let of_workers = draft.of_workers().declared().map_err(|why| vec![why])?;
     let (mut workers, mut unlisted_workers) =
-        nodes::matching_workers(look, workers, &of_workers).await;
+        nodes::adoptable_workers(look, workers, &of_workers).await;
     join_all(nodes.iter_mut().chain(&mut workers).map(|node| node.read_kubelet_flags(look))).await;
     unlisted_workers.extend(nodes::take_misfits(&nodes, &mut workers));
     let mut inputs = nodes::inputs(&nodes, &workers);
+    inputs.extend(pools::input_for(&workers));
     inputs.extend(draft.inputs());
     Ok(RunningControlPlane {
         nodes,

@@ -5,22 +5,23 @@ use std::net::{IpAddr, SocketAddr};
 
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, join_all};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value as Json;
 
-use super::input;
+use super::{input, pools};
+use crate::kube_formats::label::{self, Labels};
 use crate::kube_formats::node_marks::has_role;
 use crate::kube_formats::taint::Taint;
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::{elements, object_in};
-use crate::kubeadm::observe::inspection::NodeInspection;
 use crate::kubeadm::observe::reading::ANY_SOCKET;
-use crate::kubeadm::resource::join::registered;
+use crate::kubeadm::resource::join::flags_file;
 use crate::kubeadm::spec::certificates::KUBELET_CERTIFICATE;
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::paths::API_SERVER;
-use crate::kubeadm::spec::registration::{KubeletFlags, objection_to_flag};
+use crate::kubeadm::spec::registration::{KubeletFlags, LABELS_FLAG, objection_to_flag};
 use crate::tls::Certificate;
 
 /// Where kubeadm records an API server's address, on its pod.
@@ -28,8 +29,6 @@ const ADDRESS_ANNOTATION: &str = "kubeadm.kubernetes.io/kube-apiserver.advertise
 /// The label or annotation by which a controller marks the machines that it replaces at will.
 const OWNERS: [(&str, &str); 2] =
     [("cluster.x-k8s.io/machine", "Cluster API"), ("karpenter.sh/nodepool", "Karpenter")];
-/// The taints that controllers add and remove begin with these.
-const TRANSIENT_TAINTS: [&str; 2] = ["node.kubernetes.io/", "node.cloudprovider.kubernetes.io/"];
 const SOCKET_FLAG: &str = "container-runtime-endpoint";
 
 /// A node of a running cluster.
@@ -42,6 +41,10 @@ pub struct AdoptedNode {
     /// Its host.
     pub host: Host,
     registration: FoundRegistration,
+    /// All labels of its Node object.
+    labels: Labels,
+    /// The settings in which the kubelet of a worker differs from the others.
+    pub(super) kubelet_patch: KubeletPatch,
     /// The socket in the kubelet's flags, unless it is containerd's.
     cri_socket: Option<String>,
 }
@@ -61,6 +64,7 @@ struct Listed {
     address: Option<IpAddr>,
     is_control_plane: bool,
     owner: Option<&'static str>,
+    labels: Labels,
     taints: Vec<Taint>,
 }
 
@@ -70,24 +74,20 @@ impl Listed {
         let has = |key: &str| metadata["labels"].get(key).or(metadata["annotations"].get(key));
         let mut addresses = elements(&object["status"]["addresses"]);
         let internal = addresses.find(|address| address["type"] == "InternalIP");
-        let is_lasting = |taint: &&Json| {
-            let key = taint["key"].as_str().unwrap_or_default();
-            !TRANSIENT_TAINTS.iter().any(|prefix| key.starts_with(prefix))
-        };
-        let taints = elements(&object["spec"]["taints"]).filter(is_lasting);
         Listed {
             name: metadata["name"].as_str().unwrap_or_default().escape_debug().to_string(),
             address: internal.and_then(|internal| internal["address"].as_str()?.parse().ok()),
             // A kubelet can set any annotation on its own Node, but not this label.
             is_control_plane: has_role(object),
             owner: OWNERS.iter().find(|(key, _)| has(key).is_some()).map(|(_, owner)| *owner),
-            taints: taints.filter_map(|taint| Taint::deserialize(taint).ok()).collect(),
+            labels: label::all_of(object),
+            taints: Taint::all_of(object).into_iter().filter(Taint::is_lasting).collect(),
         }
     }
 
     /// Fails with the reason, after the node's name.
     fn adopt(self, host_at: &dyn Fn(&str) -> Host) -> Result<AdoptedNode, String> {
-        let Listed { name, address, is_control_plane, owner, taints } = self;
+        let Listed { name, address, is_control_plane, owner, labels, taints } = self;
         if let Some(owner) = owner {
             return Err(format!("{name}: {owner} manages it"));
         }
@@ -99,7 +99,15 @@ impl Listed {
         };
         let taints = (!is_default).then(|| taints.iter().map(Taint::to_string).collect());
         let registration = FoundRegistration { taints, kubelet_flags: KubeletFlags::new() };
-        Ok(AdoptedNode { name, host: host_at(&address), address, registration, cri_socket: None })
+        Ok(AdoptedNode {
+            name,
+            host: host_at(&address),
+            address,
+            registration,
+            labels,
+            kubelet_patch: KubeletPatch::default(),
+            cri_socket: None,
+        })
     }
 }
 
@@ -145,9 +153,9 @@ fn advertised_address(pod: &Reply, node: &str) -> Option<IpAddr> {
     Some(endpoint.ip())
 }
 
-/// Returns the workers that have the `declared` settings, and why each other one is left out. One
-/// such worker is no reason to leave the whole control plane alone.
-pub(crate) async fn matching_workers(
+/// Returns the workers that have the `declared` settings or fit into a pool, and why each other one
+/// is left out. One such worker is no reason to leave the whole control plane alone.
+pub(crate) async fn adoptable_workers(
     look: &dyn Look,
     workers: Vec<FoundWorker>,
     declared: &Declared,
@@ -155,13 +163,9 @@ pub(crate) async fn matching_workers(
     let checked = workers.into_iter().map(async |worker| {
         let worker = worker?;
         let about = |why: String| format!("{}: {why}", worker.name);
-        let inspection = NodeInspection::of(look, &worker.host, &worker.name, None, declared).await;
-        let objections = inspection.map_err(about)?.objections();
-        if !objections.is_empty() {
-            return Err(about(objections.join("; ")));
-        }
+        let kubelet_patch = pools::own_settings(look, &worker, declared).await.map_err(about)?;
         worker.check_identity(look).await.map_err(about)?;
-        Ok(worker)
+        Ok(AdoptedNode { kubelet_patch, ..worker })
     });
     let mut matching = Vec::new();
     let mut unlisted = Vec::new();
@@ -175,6 +179,11 @@ pub(crate) async fn matching_workers(
 }
 
 impl AdoptedNode {
+    /// Returns true for a worker that is listed in `pools`, and not in `workers`.
+    pub fn is_in_pool(&self) -> bool {
+        !self.kubelet_patch.is_empty()
+    }
+
     /// A kubelet reports its own address, so a compromised one could name another machine, which
     /// the removal of its Node would then reset.
     async fn check_identity(&self, look: &dyn Look) -> Result<(), String> {
@@ -193,15 +202,27 @@ impl AdoptedNode {
 
     /// Adds the flags that a node in its place would need, and that kubeadm does not set itself.
     pub(crate) async fn read_kubelet_flags(&mut self, look: &dyn Look) {
-        let replies = look.ask(&self.host, vec![registered::ask_flags(&self.host).query]).await;
+        let replies = look.ask(&self.host, vec![flags_file::ask(&self.host).query]).await;
         let mut flags =
-            replies.unwrap_or_default().first().and_then(registered::flags_in).unwrap_or_default();
+            replies.unwrap_or_default().first().and_then(flags_file::flags_in).unwrap_or_default();
         self.cri_socket = flags.remove(SOCKET_FLAG);
         self.cri_socket.take_if(|socket| socket.replace("/var/run/", "/run/") == ANY_SOCKET);
         flags.remove("pod-infra-container-image");
+        if let Some(list) = flags.remove(LABELS_FLAG) {
+            flags.extend(self.current_labels(&list).map(|list| (LABELS_FLAG.to_owned(), list)));
+        }
         flags.retain(|name, value| objection_to_flag(name, value).is_none());
         flags.retain(|name, value| name != "node-ip" || *value != self.address);
         self.registration.kubelet_flags = flags;
+    }
+
+    /// Returns the labels in the value of `node-labels` as the Node object has them now. Otherwise
+    /// the first apply would undo what somebody has done with `kubectl label`.
+    fn current_labels(&self, list: &str) -> Option<String> {
+        let keys = label::in_flag(list).into_keys();
+        let pairs: Vec<String> =
+            keys.filter_map(|key| Some(format!("{key}={}", self.labels.get(&key)?))).collect();
+        if pairs.is_empty() { None } else { Some(pairs.join(",")) }
     }
 }
 
@@ -294,6 +315,13 @@ mod tests {
         let mut workers = vec![node("workers", "x", &[]).unwrap(), node("w0", "x", &[]).unwrap()];
         assert_eq!(take_misfits(&[], &mut workers).len(), 1);
         assert_eq!(workers[0].name, "w0");
+    }
+
+    #[test]
+    fn label_that_was_changed_or_removed_since_the_join_stays_so() {
+        let worker = node("w0", "changed", &[]).unwrap();
+        assert_eq!(worker.current_labels("changed=a,removed=b").unwrap(), "changed=");
+        assert_eq!(worker.current_labels("removed=b"), None);
     }
 
     #[test]

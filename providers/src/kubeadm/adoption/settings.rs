@@ -119,12 +119,7 @@ impl Draft {
         found: &Map<String, Json>,
         defaults: &Fields,
     ) -> Result<(), String> {
-        if found.contains_key("staticPodURLHeader") {
-            return Err("the kubelet's `staticPodURLHeader` may be a secret".to_owned());
-        }
-        let mut kubelet = found.clone();
-        kubelet.retain(|name, _| !OF_HOST.contains(&name.as_str()));
-        self.kubelet = without_defaults(&kubelet, "", defaults);
+        self.kubelet = kubelet_settings(found, defaults)?;
         Ok(())
     }
 
@@ -176,6 +171,19 @@ impl Draft {
         inputs.retain(|(_, value)| *value != json!([]) && *value != json!({}));
         inputs.into_iter().map(|(name, value)| (name, input(value))).collect()
     }
+}
+
+/// Returns the fields to declare for a kubelet whose kubeadm generates these `defaults`.
+pub(super) fn kubelet_settings(
+    found: &Map<String, Json>,
+    defaults: &Fields,
+) -> Result<Map<String, Json>, String> {
+    if found.contains_key("staticPodURLHeader") {
+        return Err("the kubelet's `staticPodURLHeader` may be a secret".to_owned());
+    }
+    let mut kubelet = found.clone();
+    kubelet.retain(|name, _| !OF_HOST.contains(&name.as_str()));
+    Ok(without_defaults(&kubelet, "", defaults))
 }
 
 /// Returns the fields of a `document` that differ from the `defaults`. `prefix` is its path.

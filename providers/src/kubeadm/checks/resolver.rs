@@ -10,6 +10,7 @@ use quorate_engine::world::{Host, Resolver};
 
 use crate::attrs;
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 
 const SUMMARY: &str = "Node's DNS server is on its loopback address";
 
@@ -36,6 +37,7 @@ pub fn is_unused_by(cluster: &Value) -> bool {
 /// Returns true if a `kubeadm_join` gives its kubelet another file.
 pub fn is_replaced_by(join: &Value) -> bool {
     attrs::text_map(join, "kubelet_flags").contains_key("resolv-conf")
+        || KubeletPatch::of(join).is_ok_and(|patch| patch.0.contains_key("resolvConf"))
 }
 
 /// Returns an error if CoreDNS is certain to exit on a new node, and a warning if it may.

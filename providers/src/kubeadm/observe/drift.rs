@@ -322,17 +322,16 @@ impl<'a> DriftComparison<'a> {
     }
 
     fn in_kubelet(&self, found: &Fields) -> Vec<String> {
-        let found = without_zero_values(found);
-        let expected = Versions {
-            recorded: without_zero_values(&self.generated.recorded.kubelet),
-            wanted: without_zero_values(&self.generated.wanted.kubelet),
-        };
-        let mut paths = drifted(&found, &expected);
-        let declared = self.declared.wanted.kubelet_fields();
-        paths.retain(|path| !DETECTED.contains(path) || declared.contains_key(*path));
-        // Since 1.34, kubeadm overrides this one on each node.
-        paths.retain(|path| *path != "containerRuntimeEndpoint");
-        describe(&paths, &found, &expected.wanted)
+        let Versions { recorded, wanted } = self.generated;
+        let generated = Versions { recorded: &recorded.kubelet, wanted: &wanted.kubelet };
+        in_kubelet_document(found, &generated, &self.declared.wanted.kubelet_fields())
+    }
+
+    fn in_shared_kubelet(&self, found: &Fields) -> Vec<String> {
+        let Versions { recorded, wanted } = self.generated;
+        let generated =
+            Versions { recorded: &recorded.shared_kubelet, wanted: &wanted.shared_kubelet };
+        in_kubelet_document(found, &generated, &self.declared.wanted.shared_kubelet_fields())
     }
 
     fn in_config_maps(&self, config_maps: &Settings) -> Vec<String> {
@@ -351,7 +350,7 @@ impl<'a> DriftComparison<'a> {
             paths.retain(|path| !fields::is_in(path, "etcd"));
         }
         let mut changes = describe(&paths, &found, &expected.wanted);
-        let of_kubelet = self.in_kubelet(&fields::of(&config_maps.kubelet));
+        let of_kubelet = self.in_shared_kubelet(&fields::of(&config_maps.kubelet));
         changes.extend(of_kubelet.into_iter().map(|change| format!("{change} for the kubelets")));
         changes
     }
@@ -412,6 +411,24 @@ impl<'a> DriftComparison<'a> {
         names.extend(declared.alt_names().map(str::to_owned));
         names.iter().map(|name| canonical(name)).collect()
     }
+}
+
+/// Describes the changes that undo the drift in a `KubeletConfiguration`.
+fn in_kubelet_document(
+    found: &Fields,
+    generated: &Versions<&Fields>,
+    declared: &Fields,
+) -> Vec<String> {
+    let found = without_zero_values(found);
+    let expected = Versions {
+        recorded: without_zero_values(generated.recorded),
+        wanted: without_zero_values(generated.wanted),
+    };
+    let mut paths = drifted(&found, &expected);
+    paths.retain(|path| !DETECTED.contains(path) || declared.contains_key(*path));
+    // Since 1.34, kubeadm overrides this one on each node.
+    paths.retain(|path| *path != "containerRuntimeEndpoint");
+    describe(&paths, &found, &expected.wanted)
 }
 
 /// Returns the paths at which `found` has neither of the `expected` values.

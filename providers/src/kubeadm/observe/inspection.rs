@@ -7,6 +7,7 @@ use super::reading::{Documents, Reading, ReadingRequest, Versions};
 use crate::kube_formats::container::Container;
 use crate::kube_formats::fields::Fields;
 use crate::kube_formats::kubeadm_config::Settings;
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
@@ -60,6 +61,11 @@ impl NodeInspection {
     /// Returns the keys of the node's API server, if it has an encryption configuration.
     pub fn encryption_keys(&self) -> Option<&KeyLayout> {
         self.reading.encryption_keys()
+    }
+
+    /// Returns the minor version of the node's kubeadm.
+    pub fn kubeadm_minor(&self) -> Option<u32> {
+        minor_of(self.reading.kubeadm_version.as_deref()?)
     }
 
     /// Returns the generated `ClusterConfiguration`, with kubeadm's defaults.

@@ -124,6 +124,8 @@ pub(crate) struct Documents {
     /// The first container of each.
     pub containers: BTreeMap<String, Container>,
     pub kubelet: Fields,
+    /// The same without the node's patch, as in the ConfigMap. Only kubeadm's output has it.
+    pub shared_kubelet: Fields,
     /// The `ClusterConfiguration`. Only kubeadm's output has it.
     pub cluster: Fields,
 }
@@ -239,9 +241,18 @@ impl ReadingRequest {
             encryption_file: reading.encryption.as_ref().map(|mount| mount.path.as_str()),
             cgroup_driver: reading.documents.kubelet.get("cgroupDriver").map(String::as_str),
         };
-        let Some(wanted) = self.dry_run(caller, &settings.wanted, &inherited).await? else {
+        let Some(mut wanted) = self.dry_run(caller, &settings.wanted, &inherited).await? else {
             return Ok(None);
         };
+        // kubeadm does not check a patch, and the kubelet ignores a misspelled field.
+        let is_untried = settings.recorded != settings.wanted || !reading.is_set_up;
+        if is_untried
+            && !settings.wanted.kubelet_patch.is_empty()
+            && let Some(Err(why)) =
+                self.dry_run(caller, &settings.wanted.patched(), &inherited).await?
+        {
+            wanted = Err(why);
+        }
         if settings.recorded == settings.wanted {
             return Ok(Some(Versions { recorded: wanted.clone(), wanted }));
         }
@@ -275,7 +286,11 @@ impl ReadingRequest {
         Ok(match ask(caller, vec![Query::KubeadmDryRun { config }]).await?.pop() {
             Some(Reply::Value(yaml)) => {
                 let yaml = yaml.as_str().unwrap_or_default();
-                Some(Ok(Documents::parse(&yaml.replace(NO_CERTIFICATES, CERTIFICATES_DIR))))
+                let mut documents =
+                    Documents::parse(&yaml.replace(NO_CERTIFICATES, CERTIFICATES_DIR));
+                documents.kubelet =
+                    declared.kubelet_patch.applied_to_fields(&documents.shared_kubelet);
+                Some(Ok(documents))
             }
             Some(Reply::Failed(failure)) => Some(Err(failure.message)),
             _ => None,
@@ -481,7 +496,7 @@ impl Documents {
                     documents.cluster = fields::of_yaml(text).unwrap_or_default()
                 }
                 Some("KubeletConfiguration") => {
-                    documents.kubelet = fields::of_yaml(text).unwrap_or_default()
+                    documents.shared_kubelet = fields::of_yaml(text).unwrap_or_default()
                 }
                 Some("Pod") => {
                     let name = document["metadata"]["name"].as_str().unwrap_or_default();

@@ -21,6 +21,7 @@ use crate::host::steps;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::commands::node::Options;
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::version::release_of;
 use crate::kubelet::readiness::{NO_CGROUP_V1, outdated_runtime, runtime_problem, swap_problem};
 
@@ -228,6 +229,19 @@ impl NewNode {
             binaries,
             waived: waived.map(|(check, _)| check).collect(),
         })
+    }
+
+    /// Follows the settings that the node's kubelet has on top of those of the cluster.
+    pub(crate) fn follow_patch(&mut self, patch: &KubeletPatch) {
+        for (field, check) in
+            [("failSwapOn", WaivableCheck::Swap), ("failCgroupV1", WaivableCheck::CgroupsOfKubelet)]
+        {
+            let Some(fails) = patch.0.get(field) else { continue };
+            self.waived.retain(|waived| *waived != check);
+            if *fails == false {
+                self.waived.push(check);
+            }
+        }
     }
 
     /// Returns the step that fails unless `host` is ready.

@@ -451,7 +451,7 @@ impl NodeUpgrade {
             encryption_file: running.encryption_file.as_deref(),
             cgroup_driver: running.cgroup_driver.as_deref(),
         };
-        let settings = declared.settings(&inherited).map_err(why)?;
+        let settings = declared.patched().settings(&inherited).map_err(why)?;
         let mut images = Declared::of(cluster).map_err(why)?.settings(&inherited).map_err(why)?;
         // Workers get these too, and a flag may be a secret.
         for component in Component::ALL {
@@ -521,6 +521,7 @@ impl NodeUpgrade {
         let skipped: &[&str] = if command.skips_addons { &["addon"] } else { &[] };
         let upgrade = self.kubeadm_upgrade(command.procedure, &[RENEW], skipped);
         work.change = command.before;
+        work.change.extend(self.declared.kubelet_patch.write(host));
         work.change.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
         // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
         for component in Component::ALL {
@@ -568,6 +569,7 @@ impl NodeUpgrade {
         // A control plane node needs it if somebody else has upgraded its components, or if the
         // last old node was replaced, so that no kubeadm has upgraded CoreDNS.
         let skipped: &[&str] = if self.node.address.is_some() { &COMPONENT_PHASES } else { &[] };
+        prepare.extend(self.declared.kubelet_patch.write(host));
         prepare.push(self.kubeadm_upgrade(Procedure::UpgradeNode, &[], skipped));
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
@@ -611,6 +613,8 @@ impl NodeUpgrade {
             _ => vec!["node"],
         };
         words.extend(flags);
+        let patches = self.declared.kubelet_patch.flag();
+        words.extend(patches.as_deref());
         let mut skipped = also_skipped.to_vec();
         if minor_of(&self.to) >= Some(FIRST_WITH_PHASES) {
             let declared = self.skipped.in_procedure(procedure).into_iter();

@@ -110,7 +110,7 @@ fn untried_fields(
             untried.insert(path.to_owned());
         }
     }
-    for path in fields::differing(&running.kubelet_fields(), &of_kubelets) {
+    for path in fields::differing(&running.shared_kubelet_fields(), &of_kubelets) {
         if !is_uploaded(&format!("kubelet.{path}"), of_kubelets.get(path)) {
             untried.insert(format!("{path} for the kubelets"));
         }

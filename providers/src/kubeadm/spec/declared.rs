@@ -19,6 +19,7 @@ use super::component::Component;
 use super::declared_file::DeclaredFile;
 use super::encryption_config::source::KeySource;
 use super::keys::DEFAULT_ENCRYPTION_FILE;
+use super::kubelet_patch::KubeletPatch;
 use super::paths;
 use super::version::release_of;
 use crate::attrs;
@@ -87,6 +88,8 @@ pub(crate) struct Declared {
     endpoint: String,
     cluster: Map<String, Json>,
     kubelet: Map<String, Json>,
+    /// What one node has on top of `kubelet`. It is in none of the [`Settings`].
+    pub kubelet_patch: KubeletPatch,
     /// The contents of the files, by path, without the encryption configuration.
     pub files: BTreeMap<String, DeclaredFile>,
     /// The paths of the files that have no declared content.
@@ -130,6 +133,7 @@ impl Declared {
                 Names::<DeclaredAttrs>::kubelet_configuration,
                 given.kubelet_configuration(),
             )?,
+            kubelet_patch: KubeletPatch::of(object)?,
             files: DeclaredFile::all_in(files_of(object)),
             captured_files: DeclaredFile::captured_in(files_of(object)),
             encryption: None,
@@ -169,7 +173,7 @@ impl Declared {
     /// # Errors
     /// Also fails if an attribute is unknown.
     pub fn known(object: &Value) -> Result<Declared, Refusal> {
-        for name in DeclaredAttrs::NAMES {
+        for name in DeclaredAttrs::NAMES.into_iter().chain([KubeletPatch::ATTRIBUTE]) {
             let is_unknown = if name == Names::<DeclaredAttrs>::control_plane_files {
                 DeclaredFile::await_apply(files_of(object))
             } else {
@@ -280,26 +284,14 @@ impl Declared {
     /// have. Those of a later release than Quorate knows may have any. Of an unknown one, only a
     /// likely typo is refused.
     pub fn check_kubelet_fields(&self, minor: Option<u32>) -> Result<(), Refusal> {
-        if let Some(detail) = kubelet_fields::type_error(&self.kubelet) {
-            let error = Diagnostic::error("Invalid kubelet setting", detail);
-            return Err(Refusal::of(Names::<DeclaredAttrs>::kubelet_configuration, error));
-        }
-        if minor > Some(kubelet_fields::MINOR_VERSION) {
-            return Ok(());
-        }
-        for name in self.kubelet.keys() {
-            if kubelet_fields::names().any(|known| known == name) {
-                continue;
-            }
-            let suggestion = did_you_mean(name, kubelet_fields::names());
-            if suggestion.is_some() || minor.is_some() {
-                let detail = format!("A KubeletConfiguration has no field `{name}`.");
-                let error =
-                    Diagnostic::error("Unknown kubelet setting", detail).maybe_help(suggestion);
-                return Err(Refusal::of(Names::<DeclaredAttrs>::kubelet_configuration, error));
-            }
-        }
-        Ok(())
+        let shared = Names::<DeclaredAttrs>::kubelet_configuration;
+        check_kubelet_fields(&self.kubelet, minor).map_err(|error| Refusal::of(shared, error))
+    }
+
+    /// Like [`Declared::check_kubelet_fields`], for what one node has of its own.
+    pub fn check_kubelet_patch(&self, minor: Option<u32>) -> Result<(), Refusal> {
+        check_kubelet_fields(&self.kubelet_patch.0, minor)
+            .map_err(|error| Refusal::of(KubeletPatch::ATTRIBUTE, error))
     }
 
     /// Returns a field that is one of the [`INTERPRETED_FIELDS`] except for its case, and that one.
@@ -354,9 +346,20 @@ impl Declared {
         fields
     }
 
-    /// Returns the declared fields of the `KubeletConfiguration`.
+    /// Returns the declared fields of the `KubeletConfiguration`, including those of one node.
     pub fn kubelet_fields(&self) -> Fields {
+        fields::of(&self.kubelet_patch.applied_to(&self.kubelet))
+    }
+
+    /// Returns those that all nodes share, and that the ConfigMap has.
+    pub fn shared_kubelet_fields(&self) -> Fields {
         fields::of(&self.kubelet)
+    }
+
+    /// Returns settings that include the patch, for a program to check. They must not be uploaded.
+    pub fn patched(&self) -> Declared {
+        let kubelet = self.kubelet_patch.applied_to(&self.kubelet);
+        Declared { kubelet, kubelet_patch: KubeletPatch::default(), ..self.clone() }
     }
 
     /// Returns the `certSANs` of the API servers.
@@ -461,6 +464,26 @@ impl Declared {
 pub(crate) fn is_reconfigurable(path: &str) -> bool {
     let mut sections = Component::ALL.into_iter().map(Component::section);
     path == CERTIFICATE_LIFETIME || sections.any(|section| fields::is_in(path, section))
+}
+
+fn check_kubelet_fields(kubelet: &Map<String, Json>, minor: Option<u32>) -> Result<(), Diagnostic> {
+    if let Some(detail) = kubelet_fields::type_error(kubelet) {
+        return Err(Diagnostic::error("Invalid kubelet setting", detail));
+    }
+    if minor > Some(kubelet_fields::MINOR_VERSION) {
+        return Ok(());
+    }
+    for name in kubelet.keys() {
+        if kubelet_fields::names().any(|known| known == name) {
+            continue;
+        }
+        let suggestion = did_you_mean(name, kubelet_fields::names());
+        if suggestion.is_some() || minor.is_some() {
+            let detail = format!("A KubeletConfiguration has no field `{name}`.");
+            return Err(Diagnostic::error("Unknown kubelet setting", detail).maybe_help(suggestion));
+        }
+    }
+    Ok(())
 }
 
 fn files_of(object: &Value) -> &Value {

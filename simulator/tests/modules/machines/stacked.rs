@@ -259,6 +259,31 @@ impl Cluster {
         }
     }
 
+    /// Makes a machine a worker whose kubelet has these `settings` besides those of cp0.
+    fn join_by_hand(&self, name: &'static str, settings: &str) {
+        let config = "/var/lib/kubelet/config.yaml";
+        let user = format!("system:node:{name}");
+        self.install(name);
+        let host = self.host(name);
+        host.unit("kubelet.service", "active", "enabled", &[]);
+        host.put(config, 0o600, (read(&self.host("cp0"), config) + settings).as_bytes());
+        let kubeconfig = read(&self.host("cp0"), "/etc/kubernetes/kubelet.conf");
+        let kubeconfig = kubeconfig.replace("system:node:cp0", &user);
+        host.put("/etc/kubernetes/kubelet.conf", 0o600, kubeconfig.as_bytes());
+        let mut params = rcgen::CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, user);
+        let certificate = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
+        host.put(
+            "/var/lib/kubelet/pki/kubelet-client-current.pem",
+            0o600,
+            certificate.pem().as_bytes(),
+        );
+        // The simulation looks at a host after each of its steps.
+        host.execute(&[steps::run(&fake_host(name), &["true"], Duration::from_secs(1))]);
+        let addresses = json!([{ "type": "InternalIP", "address": address(name) }]);
+        self.simulation.kubernetes(|it| it.forged.push((name, "/status/addresses", addresses)));
+    }
+
     /// Returns the cluster with its control plane, or why that is declined.
     async fn discover(&self) -> Result<RunningCluster, String> {
         let hosts = &*self.bench.hosts;
@@ -293,6 +318,31 @@ async fn flags_added_by_hand_are_declared_and_secrets_stay_out_of_the_repository
     assert!(running.is_stacked && inputs.contains("profiling"), "{inputs}");
     assert_eq!(running.files[POLICY], AdoptedFile::Public("kind: Policy\n".to_owned()));
     assert_eq!(running.files[TOKENS], AdoptedFile::Captured);
+}
+
+#[tokio::test(start_paused = true)]
+async fn workers_with_other_kubelet_settings_are_grouped_into_pools() {
+    let Stacked { cluster, .. } = Stacked::inherited(&THREE).await;
+    for (name, settings) in [
+        ("cp3", ""),
+        ("cp4", "maxPods: 30\n"),
+        ("cp5", "maxPods: 30\n"),
+        ("cp6", "maxPods: 9\n"),
+        ("cp7", "maxPods: many\n"),
+    ] {
+        cluster.join_by_hand(name, settings);
+    }
+    let running = cluster.discover().await.unwrap().control_plane.unwrap().running;
+    let pool = |workers: Json, max_pods: u32| json!({ "workers": workers, "kubelet_configuration": { "maxPods": max_pods } });
+    let pools = json!({
+        "pool1": pool(json!({ "cp4": address("cp4"), "cp5": address("cp5") }), 30),
+        "pool2": pool(json!({ "cp6": address("cp6") }), 9),
+    });
+    assert!(running.inputs.contains(&("pools", (&pools).into())), "{running:?}");
+    let in_pool = running.workers.iter().map(|worker| worker.is_in_pool());
+    assert_eq!(Vec::from_iter(in_pool), [false, true, true, true]);
+    let [left_out] = &running.unlisted_workers[..] else { panic!("{running:?}") };
+    assert!(left_out.starts_with("cp7") && left_out.contains("maxPods"), "{left_out}");
 }
 
 #[tokio::test(start_paused = true)]

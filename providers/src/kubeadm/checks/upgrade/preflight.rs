@@ -2,6 +2,7 @@
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::host_checks::Proposed;
+use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, NodeEffect, Query, Reply, Step, join_all};
 
 use super::start::{Origin, check_healthy, version_before_start};
@@ -19,6 +20,7 @@ use crate::kubeadm::resource::node_config::versions::{
 };
 use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::status::{Kubernetes, ReportedNode};
 
 /// Returns the errors and warnings about the upgrades of a plan. A plan without one asks nothing.
@@ -70,8 +72,7 @@ impl<'p> Upgrade<'p> {
             }
             let activation = node.steps.iter().find(|step| binaries::installs_kubelet(step));
             if let Some(host) = activation.and_then(|step| step.host.as_ref()) {
-                let name = attrs::text(node.after, "node_name").unwrap_or_default();
-                queries.push(self.problems_of_node(look, name, host));
+                queries.push(self.problems_of_node(look, node.after, host));
                 asked.push(node.addr);
             }
         }
@@ -90,11 +91,13 @@ impl<'p> Upgrade<'p> {
         Some(if has_begun { error.about(first.to_string()) } else { error })
     }
 
-    async fn problems_of_node(&self, look: &dyn Look, name: &str, host: &Host) -> Vec<String> {
+    async fn problems_of_node(&self, look: &dyn Look, object: &Value, host: &Host) -> Vec<String> {
+        let name = attrs::text(object, "node_name").unwrap_or_default();
         let replies = look.ask(host, vec![Query::Facts]).await.unwrap_or_default();
         let [Reply::Value(facts)] = &replies[..] else { return Vec::new() };
         let Ok(facts) = Facts::read(facts) else { return Vec::new() };
-        let Ok(node) = NewNode::of(self.cluster.after, name, None) else { return Vec::new() };
+        let Ok(mut node) = NewNode::of(self.cluster.after, name, None) else { return Vec::new() };
+        node.follow_patch(&KubeletPatch::of(object).unwrap_or_default());
         let problems = node.obstacles_to(&facts, self.to).into_iter();
         problems.map(|problem| format!("{name}: {problem}")).collect()
     }

@@ -18,6 +18,7 @@ use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::resource::node_config::version_checks::{self, parse};
 use crate::kubeadm::resource::node_config::versions::{NodeVersions, UpgradeGoal};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::registration::Registration;
 
 type Object<'p> = &'p ScheduledObject<'p>;
 
@@ -136,6 +137,12 @@ impl<'p> UpgradeStart<'p> {
                     "settings"
                 }
                 "kubeadm_join" if !attrs::same(before, after, &["taints"]) => "taints",
+                "kubeadm_join"
+                    if Registration::of(before).all_labels()
+                        != Registration::of(after).all_labels() =>
+                {
+                    "labels"
+                }
                 _ => continue,
             };
             edits.push(format!("change the {edited} of {}", node_name(object)));

@@ -46,9 +46,10 @@ use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::{CA, Capture, ControlPlaneKeys, encryption_destination};
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths;
-use crate::kubeadm::spec::registration::Registration;
+use crate::kubeadm::spec::registration::{FirstNodeAttrs, Registration};
 use crate::{attrs, import_id};
 
 pub(crate) use self::plan::blocked;
@@ -75,9 +76,6 @@ attributes! {
         required endpoints: Vec<String>,
         /// The Kubernetes version that new nodes get. Defaults to the cluster's, or else kubeadm's.
         optional kubernetes_version: Option<String> = None,
-        /// The `taints` and `kubelet_flags` for `kubeadm init`, by node name. They must be those of
-        /// the node's `kubeadm_join`.
-        optional node_registration: Option<BTreeMap<String, Registration>> = None,
         /// The SHA-256 fingerprints of a CA that you have placed on a node, for `kubeadm init` to
         /// use. A CA that is neither in the state nor in this list is refused.
         optional existing_ca_fingerprints: Option<Vec<String>> = None,
@@ -122,6 +120,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         about,
         [
             ControlPlaneAttrs::schema(),
+            FirstNodeAttrs::schema(),
             DeclaredAttrs::schema(),
             EmulationAttrs::schema(),
             Options::schema(),
@@ -251,15 +250,19 @@ impl Resource for KubeadmCluster {
             files.extend(declared.texts());
             files.extend(encryption::file_for(&steps, &after, env)?);
             let cri_socket = Options::of(&after).cri_socket();
-            let registration = cluster.node_registration.as_ref().and_then(|all| all.get(name));
-            let registration = registration.cloned().unwrap_or(Registration::DEFAULT);
+            let registration = Registration::of_first_node(&request.config, name);
             let facts = plan::facts(&request.config, name);
             let node = NodeSettings {
                 name: Some(name),
                 advertise_address: first_node.address.as_deref(),
                 cri_socket: cri_socket.as_deref(),
                 taints: registration.taints(),
-                kubelet_flags: registration.flags_of_new_node(first_node.address.as_deref(), facts),
+                kubelet_flags: registration.flags_of_new_node(
+                    true,
+                    first_node.address.as_deref(),
+                    facts,
+                ),
+                patches: KubeletPatch::of_first_node(&request.config, name)?.directory(),
             };
             let etcd = ExternalEtcd::new(cluster.endpoints);
             let config = settings.init_config_with_token(&node, &etcd, &init::token()?);

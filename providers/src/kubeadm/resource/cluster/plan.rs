@@ -36,6 +36,7 @@ use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
+use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::paths::INIT_CONFIG;
 use crate::kubeadm::spec::version::{is_behind, release_of};
 use crate::kubeadm::turn::restart;
@@ -140,7 +141,7 @@ impl ClusterCase<'_> {
                 kept.push((attr.name, stored.unwrap_or(Value::Null(attr.ty.clone()))));
             }
         }
-        attrs::with(self.request.proposed, kept)
+        SCHEMA.without_write_only(attrs::with(self.request.proposed, kept))
     }
 
     /// Returns an error for the first node that belongs to another Kubernetes cluster.
@@ -333,6 +334,8 @@ impl ClusterCase<'_> {
         let captured_version = self.captured.as_ref().map(|captured| captured.version.clone());
         let mut new_node = NewNode::of(self.request.proposed, name, captured_version)?;
         new_node.has_own_files = is_retry;
+        let kubelet_patch = KubeletPatch::of_first_node(self.request.config, name)?;
+        new_node.follow_patch(&kubelet_patch);
         planned.steps.push(new_node.gate(host));
         planned.steps.push(acceptance::gate(host, name, &declared));
         // With new keys, no node, kubeconfig or token of a cluster that is in etcd would work.
@@ -343,6 +346,7 @@ impl ClusterCase<'_> {
         for path in written {
             planned.steps.push(node::write(host, path, Content::Unknown));
         }
+        planned.steps.extend(kubelet_patch.write(host));
         planned.steps.push(node::enable_kubelet(host));
         let endpoint = declared.endpoint();
         let init = KubeadmInit {

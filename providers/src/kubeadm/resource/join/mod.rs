@@ -7,8 +7,10 @@
 //! That node must already have the etcd CA certificate and its own etcd client certificate.
 
 mod discovery;
+pub(crate) mod flags_file;
+mod labels;
 mod pod_network;
-pub(crate) mod registered;
+mod registered;
 mod rejoin;
 mod reregistration;
 
@@ -27,6 +29,7 @@ use serde::{Deserialize, Serialize};
 
 use self::discovery::DiscoveryFile;
 pub(crate) use self::discovery::server_url;
+use self::labels::LabelDrift;
 use self::registered::Registered;
 use self::rejoin::Rejoin;
 use super::cluster::{self, Captured, ControlPlaneAttrs};
@@ -37,12 +40,15 @@ use crate::host::facts::Facts;
 use crate::host::files;
 use crate::host::leftovers::KubeadmFiles;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
+use crate::kube_formats::taint::Taint;
+use crate::kubeadm::api::response::object_in;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::commands::phases::{Procedure, SkippedPhases};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
+use crate::kubeadm::spec::kubelet_patch::{KubeletPatch, KubeletPatchAttrs};
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
 use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
@@ -71,6 +77,10 @@ attributes! {
         computed found_flags: Option<KubeletFlags> [volatile()],
         /// True if its Node object is gone, or lacks the role of a control plane node.
         computed unregistered: Option<bool> [volatile()],
+        /// How its Node object differs from the recorded labels.
+        computed label_drift: Option<LabelDrift> [volatile()],
+        /// The recorded taints that its Node object lacks.
+        computed missing_taints: Option<Vec<String>> [volatile()],
         /// Set while a node that is no longer configured is refreshed.
         computed leaving: Option<bool> [volatile()],
         /// True for such a worker if it has no kubeconfig, so that only its Node object is left.
@@ -92,7 +102,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         "kubeadm_join",
         0,
         about,
-        [JoinAttrs::schema(), RegistrationAttrs::schema()].concat(),
+        [JoinAttrs::schema(), RegistrationAttrs::schema(), KubeletPatchAttrs::schema()].concat(),
     )
 });
 
@@ -118,7 +128,7 @@ impl Resource for KubeadmJoin {
     /// The kubeconfig may embed the node's private key, so no reply has its content.
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = JoinAttrs::of(attrs).host() else { return Vec::new() };
-        let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), registered::ask_flags(&host)];
+        let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), flags_file::ask(&host)];
         asks.extend(node_host(attrs).iter().flat_map(reregistration::asks));
         asks
     }
@@ -127,7 +137,7 @@ impl Resource for KubeadmJoin {
         let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
         let is_only_files = JoinAttrs::of(attrs).host().is_some_and(|host| !runs_kubernetes(&host));
         if has_kubeconfig || is_only_files {
-            let flags = JoinAttrs::found_flags(replies.get(1).and_then(registered::flags_in));
+            let flags = JoinAttrs::found_flags(replies.get(1).and_then(flags_file::flags_in));
             let is_unregistered = match (node_host(attrs), replies) {
                 (Some(node), [_kubeconfig, _flags, rest @ ..]) => {
                     reregistration::is_needed(&node, rest)
@@ -136,6 +146,7 @@ impl Resource for KubeadmJoin {
             };
             let unregistered = JoinAttrs::unregistered(is_unregistered.then_some(true));
             let seen = [flags, unregistered, JoinAttrs::leaving(None)];
+            let seen = seen.into_iter().chain(deviations(attrs, replies));
             Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
         } else if JoinAttrs::of(attrs).leaving() == Some(true) && worker(attrs).is_some() {
             // A worker must not escape its removal by claiming that it is gone already.
@@ -146,8 +157,13 @@ impl Resource for KubeadmJoin {
     }
 
     fn expected(&self, stored: Value) -> Value {
-        let healthy =
-            [JoinAttrs::found_flags(None), JoinAttrs::unregistered(None), JoinAttrs::leaving(None)];
+        let healthy = [
+            JoinAttrs::found_flags(None),
+            JoinAttrs::unregistered(None),
+            JoinAttrs::label_drift(None),
+            JoinAttrs::missing_taints(None),
+            JoinAttrs::leaving(None),
+        ];
         attrs::with(&stored, healthy)
     }
 
@@ -162,13 +178,15 @@ impl Resource for KubeadmJoin {
             JoinAttrs::control_plane(is_control_plane),
             found,
             JoinAttrs::unregistered(None),
+            JoinAttrs::label_drift(None),
+            JoinAttrs::missing_taints(JoinAttrs::of(request.proposed).missing_taints()),
             JoinAttrs::leaving(None),
             JoinAttrs::wiped(None),
             JoinAttrs::join_certificate_pem(JoinAttrs::of(request.proposed).join_certificate_pem()),
         ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
-        for name in RegistrationAttrs::NAMES {
+        for name in RegistrationAttrs::NAMES.into_iter().chain(KubeletPatchAttrs::NAMES) {
             if attrs::any_unknown(request.proposed, &[name]) {
                 return Err(<String as attrs::typed::Attribute>::refusal(name));
             }
@@ -195,6 +213,7 @@ impl Resource for KubeadmJoin {
         }
         // `kubeadm init` sets up that node.
         if is_control_plane && via.is_same_machine(&node.host) {
+            planned.steps = node.registered(request, is_control_plane).label_after_setup(&via);
             return Ok(planned);
         }
         // The host may belong to another cluster, whose keys and kubeconfig a join would overwrite.
@@ -226,6 +245,7 @@ impl Resource for KubeadmJoin {
         } else {
             steps.extend(node::remove_node(&node.host));
         }
+        steps.extend(KubeletPatch::of(request.prior).unwrap_or_default().remove(&node.host));
         steps.push(files::remove(&node.host, CA));
         steps.push(files::remove(&node.host, JOIN_CONFIG));
         steps.push(files::remove(&node.host, discovery::PATH));
@@ -267,7 +287,12 @@ impl Resource for KubeadmJoin {
             advertise_address: control_plane.map(|listed| listed.address.as_deref().unwrap_or("")),
             cri_socket: socket.as_deref(),
             taints: registration.taints(),
-            kubelet_flags: registration.flags_of_new_node(address.as_deref(), facts),
+            kubelet_flags: registration.flags_of_new_node(
+                control_plane.is_some(),
+                address.as_deref(),
+                facts,
+            ),
+            patches: KubeletPatch::of(&after)?.directory(),
         };
         let mut files = capture.keys.files();
         files.insert(discovery::PATH.into(), discovery.text);
@@ -326,9 +351,13 @@ fn converge(
 ) -> Result<(), Refusal> {
     // A restore changes no node that runs, and an edit must not block it.
     if request.is_part_of_restore {
-        let Registration { taints, kubelet_flags } = Registration::of(prior);
-        let recorded =
-            [RegistrationAttrs::taints(taints), RegistrationAttrs::kubelet_flags(kubelet_flags)];
+        let Registration { taints, labels, kubelet_flags } = Registration::of(prior);
+        let recorded = [
+            RegistrationAttrs::taints(taints),
+            RegistrationAttrs::labels(labels),
+            RegistrationAttrs::kubelet_flags(kubelet_flags),
+            KubeletPatchAttrs::kubelet_patch(KubeletPatchAttrs::of(prior).kubelet_patch()),
+        ];
         planned.after = attrs::with(&planned.after, recorded);
         return Ok(());
     }
@@ -345,7 +374,28 @@ fn converge(
     {
         registered.repair(via, planned);
     }
-    registered.converge(planned)
+    let missing_taints = JoinAttrs::of(prior).missing_taints().unwrap_or_default();
+    planned.warnings.extend(registered.note_on_taints(&missing_taints));
+    registered.converge(JoinAttrs::of(prior).label_drift().as_ref(), planned)
+}
+
+/// Returns the attributes that say what the Node object lacks. A failed query shows nothing.
+fn deviations(attrs: &Value, replies: &[Reply]) -> [(&'static str, Value); 2] {
+    let object = match replies {
+        [_kubeconfig, _flags, _kubelet, object] => object_in(object),
+        _ => None,
+    };
+    let Some(object) = object else {
+        return [JoinAttrs::label_drift(None), JoinAttrs::missing_taints(None)];
+    };
+    let recorded = Registration::of(attrs);
+    let found = Taint::all_of(&object);
+    let missing = recorded.taints().into_iter().flatten().filter(|taint| !found.contains(taint));
+    let missing: Vec<String> = missing.map(|taint| taint.to_string()).collect();
+    [
+        JoinAttrs::label_drift(LabelDrift::of(&object, &recorded)),
+        JoinAttrs::missing_taints((!missing.is_empty()).then_some(missing)),
+    ]
 }
 
 /// Returns the name and the host of a `kubeadm_join` object that is a worker.
@@ -462,6 +512,8 @@ impl JoinAttrs {
             None if was_node => steps.push(node::delete(via, &self.node_name)),
             None => {}
         }
+        let registered = self.registered(request, is_control_plane);
+        steps.extend(registered.mark_before_join(via));
         if is_control_plane {
             // The ConfigMaps may lack the version or the encryption that the API servers have, and
             // may have settings that are not declared.
@@ -479,6 +531,7 @@ impl JoinAttrs {
         for path in keys {
             steps.push(node::write(host, path, Content::Unknown));
         }
+        steps.extend(KubeletPatch::of(request.proposed)?.write(host));
         steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
         steps.push(node::write(host, discovery::PATH, Content::Unknown));
         steps.push(node::enable_kubelet(host));
@@ -488,6 +541,7 @@ impl JoinAttrs {
         steps.push(node::follow_pod_range(host, &self.node_name));
         steps.push(files::remove(host, discovery::PATH));
         steps.push(files::remove(host, JOIN_CONFIG));
+        steps.extend(registered.label_after_setup(via));
         if let Some(rejoin) = rejoin {
             steps.extend(rejoin.after());
             planned.warnings.extend(rejoin.warning());
@@ -499,6 +553,21 @@ impl JoinAttrs {
         }
         planned.steps = steps;
         Ok(())
+    }
+
+    /// Returns the registration of a node that kubeadm sets up, and of any previous one.
+    fn registered(&self, request: &PlanRequest<'_>, is_control_plane: bool) -> Registered<'static> {
+        let host = self.host.clone().into_host();
+        Registered {
+            node: NodeHost { name: self.node_name.clone(), host, is_control_plane },
+            via: None,
+            recorded: request
+                .replaced
+                .or(request.lost)
+                .map_or(Registration::DEFAULT, Registration::of),
+            wanted: Registration::of(request.proposed),
+            found: None,
+        }
     }
 
     /// Returns `None` if the node takes over the name of another machine or of another role.
@@ -527,6 +596,7 @@ impl JoinAttrs {
         let cluster = cluster_of(request.config);
         let version = ControlPlaneAttrs::of(cluster).joining().and_then(|joining| joining.version);
         let mut node = NewNode::of(cluster, &self.node_name, version)?;
+        node.follow_patch(&KubeletPatch::of(request.proposed)?);
         node.address = node.address.or(JoinAttrs::of(request.config).address());
         let replaced_host = request.replaced.and_then(|replaced| JoinAttrs::of(replaced).host());
         node.has_own_files = request.in_flight

@@ -12,6 +12,7 @@ use quorate_engine::provider::WaitStatus;
 use quorate_engine::world::{Host, Op, Reply, Step, UnitVerb};
 
 use super::JoinWait;
+use super::registered::fixed_flags;
 use crate::host::unit;
 use crate::kube_formats::taint::TaintChange;
 use crate::kubeadm::api::client::{self, ApiRoute};
@@ -76,13 +77,13 @@ impl Rejoin<'_> {
 
     /// Warns about changed flags, some of which only reach a new Node object.
     pub fn warning(&self) -> Option<Diagnostic> {
-        if self.recorded.flags() == self.wanted.flags() {
+        if fixed_flags(&self.recorded) == fixed_flags(&self.wanted) {
             return None;
         }
         let name = self.name;
         let detail = format!(
-            "{name} joins again with other flags. Its kubelet applies `node-labels`, `provider-id` \
-             and `cloud-provider` only to a Node object that it creates."
+            "{name} joins again with other flags. Its kubelet applies `provider-id` and \
+             `cloud-provider` only to a Node object that it creates."
         );
         let help = format!("If one of these has changed, first run `kubectl delete node {name}`.");
         Some(Diagnostic::warning("Node keeps its Node object", detail).help(help))

@@ -10,11 +10,13 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::{Planned, WaitStatus};
 use quorate_engine::world::{Ask, Host, Op, Query, Reply, Step, UnitVerb};
 
+use super::flags_file::FlagsEdit;
 use super::registered::Registered;
 use super::{JoinWait, pod_network};
 use crate::host::{steps, unit};
+use crate::kube_formats::label::{LabelChange, Labels};
 use crate::kube_formats::node_marks::{self, NodeMarks};
-use crate::kube_formats::taint::TaintChange;
+use crate::kube_formats::taint::{Taint, TaintChange};
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
@@ -23,6 +25,7 @@ use crate::kubeadm::commands::node::{self, runs};
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
+use crate::kubeadm::spec::registration::KubeletFlags;
 use crate::kubeadm::turn::restart;
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -57,21 +60,16 @@ impl Registered<'_> {
     /// Adds the steps that bring back the recorded registration, through the API server on `via`.
     pub fn repair(&self, via: &Host, planned: &mut Planned) {
         let NodeHost { name, host, .. } = &self.node;
-        let wait = Op::Await {
-            condition: JoinWait::Registered.into(),
-            what: "the kubelet has registered its node".to_owned(),
-            asks: vec![ask_object(&self.node)],
-            progress: Vec::new(),
-            limit: LIMIT,
-            retry: None,
-        };
         let mark = NodeEdit::Mark(name.clone(), self.marks());
-        let mark = request::call(&mark, format!("give {name} its role and its taints"));
+        let mark = request::call(&mark, format!("give {name} its role, labels and taints"));
+        planned.steps.push(restart::until_ready(via));
+        planned.steps.push(startup::gate(host, NodeStop::kubelet()));
+        // The file may have the taints of the node's join, or an operator's edit.
+        let flags = self.recorded.flags_for_new_object(self.node.is_control_plane);
+        planned.steps.extend(FlagsEdit::step(host, &KubeletFlags::new(), &flags));
         planned.steps.extend([
-            restart::until_ready(via),
-            startup::gate(host, NodeStop::kubelet()),
             unit::unit(host, KUBELET, UnitVerb::Restart),
-            Step::on(host, wait),
+            until_registered(&self.node),
             node::follow_pod_range(host, name),
             Step::on(via, mark),
         ]);
@@ -84,15 +82,29 @@ impl Registered<'_> {
         let flags = self.found.as_ref();
         NodeMarks {
             is_control_plane: self.node.is_control_plane,
-            // None is removed, because a compromised worker can ask for this repair.
-            taints: TaintChange::between(&[], &self.taints(&self.recorded)),
+            labels: LabelChange::replacing(&Labels::new(), &self.recorded.all_labels()),
+            // No other is removed, because a compromised worker can ask for this repair.
+            taints: TaintChange::between(&[Taint::until_labeled()], &self.taints(&self.recorded)),
             cri_socket: flags.and_then(|flags| flags.get("container-runtime-endpoint").cloned()),
         }
     }
 }
 
+/// Returns the step that waits for the Node object.
+pub(super) fn until_registered(node: &NodeHost) -> Step {
+    let wait = Op::Await {
+        condition: JoinWait::Registered.into(),
+        what: "the kubelet has registered its node".to_owned(),
+        asks: vec![ask_object(node)],
+        progress: Vec::new(),
+        limit: LIMIT,
+        retry: None,
+    };
+    Step::on(&node.host, wait)
+}
+
 fn is_new_object(name: &str) -> Diagnostic {
-    let detail = format!("{name} loses the labels that you gave it, and may get another pod CIDR.");
+    let detail = format!("{name} loses its undeclared labels, and may get another pod CIDR.");
     let help = "Afterward, check its labels and taints. If its pods have no network, reboot it.";
     Diagnostic::warning("Node gets a new Node object", detail).help(help)
 }

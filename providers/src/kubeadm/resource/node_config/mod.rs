@@ -33,6 +33,7 @@ use quorate_transport::script::is_set_by_kubelet_flag;
 
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
+use crate::kube_formats::version::minor_of;
 use crate::kubeadm::api::request;
 use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
 use crate::kubeadm::observe::drift::{self, NodeDrift};
@@ -40,6 +41,7 @@ use crate::kubeadm::observe::health::NodeState;
 use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::EmulationAttrs;
+use crate::kubeadm::spec::kubelet_patch::KubeletPatchAttrs;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
@@ -153,6 +155,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
             NodeAttrs::schema(),
             DeclaredAttrs::schema(),
             EmulationAttrs::schema(),
+            KubeletPatchAttrs::schema(),
             PoolAttrs::schema(),
         ]
         .concat(),
@@ -169,7 +172,7 @@ impl Resource for KubeadmNode {
         if attrs::is_empty(config, endpoint) {
             return vec![attrs::invalid(endpoint, format!("A node requires `{endpoint}`."))];
         }
-        Declared::check(config).and_then(|()| encryption::check(config)).err().into_iter().collect()
+        check_settings(config).err().into_iter().collect()
     }
 
     fn import(&self, _id: &str, _config: &Value) -> Result<Value, Refusal> {
@@ -267,6 +270,13 @@ impl Resource for KubeadmNode {
         };
         attrs::with(&after, [NodeAttrs::running(reading.running())])
     }
+}
+
+fn check_settings(config: &Value) -> Result<(), Refusal> {
+    Declared::check(config)?;
+    let version = versions::wanted_version(config);
+    Declared::of(config)?.check_kubelet_patch(version.as_deref().and_then(minor_of))?;
+    encryption::check(config)
 }
 
 /// Returns the request that refreshes an object, or `None` if a part of it is unknown.

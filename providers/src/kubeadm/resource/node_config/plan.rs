@@ -359,6 +359,12 @@ impl NodeCase<'_> {
         if self.recorded.kubelet_fields() != self.wanted.kubelet_fields() {
             work.reconfigure_kubelet();
         }
+        // The node's patch can hide a change that the other nodes download.
+        if self.is_control_plane()
+            && self.recorded.shared_kubelet_fields() != self.wanted.shared_kubelet_fields()
+        {
+            work.uploads = true;
+        }
         for path in fields::differing(&self.recorded.files, &self.wanted.files) {
             // It stays as it is, and becomes the operator's.
             if !self.wanted.captured_files.iter().any(|captured| captured == path) {
@@ -560,8 +566,8 @@ impl NodeCase<'_> {
     fn check_accepted(&self) -> Result<(), Refusal> {
         let Some(error) = &self.condition.rejection else { return Ok(()) };
         // The control plane nodes report it, and there may be a hundred workers. A worker's older
-        // kubeadm only warns about a field that it does not know.
-        if !self.is_control_plane() {
+        // kubeadm only warns about a field that it does not know. But no other node has its patch.
+        if !self.is_control_plane() && self.wanted.kubelet_patch.is_empty() {
             return Ok(());
         }
         let attr = if error.contains("KubeletConfiguration") {

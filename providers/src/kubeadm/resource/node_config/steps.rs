@@ -191,7 +191,11 @@ impl Procedure<'_> {
         let mut steps = binaries::activate(host, self.work.installs.as_deref());
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
-            let download = ["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
+            let patch = &self.wanted.kubelet_patch;
+            steps.extend(patch.replace(&self.recorded.kubelet_patch, host));
+            let flag = patch.flag();
+            let mut download = vec!["kubeadm", "upgrade", "node", "phase", "kubelet-config"];
+            download.extend(flag.as_deref());
             steps.push(node::command(host, &download));
         }
         if self.work.restarts_kubelet {
@@ -340,6 +344,9 @@ impl Procedure<'_> {
         }
         if self.work.installs.is_some() {
             steps.extend(installation::restore(host));
+        }
+        if self.work.downloads_kubelet_config {
+            steps.extend(self.recorded.kubelet_patch.replace(&self.wanted.kubelet_patch, host));
         }
         // The kubelet goes first, because it runs the components.
         if self.work.restarts_kubelet {

@@ -27,11 +27,21 @@ pub(super) struct Desired {
     /// The value of the API servers' `--v`.
     pub verbosity: Option<String>,
     pub max_pods: Option<usize>,
+    /// The pool of the workers with an odd number. Without it, they are in `workers` too.
+    pub pool: Option<Pool>,
     pub encryption_keys: Vec<String>,
     /// The content of containerd's configuration.
     pub runtime: Option<String>,
     /// The pinned version of containerd's package.
     pub runtime_package: Option<String>,
+}
+
+/// The settings of a pool.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Pool {
+    /// The value of its label `tier`.
+    pub tier: String,
+    pub max_pods: usize,
 }
 
 impl Desired {
@@ -43,6 +53,7 @@ impl Desired {
             emulating: None,
             verbosity: None,
             max_pods: None,
+            pool: None,
             encryption_keys: vec!["key1".to_owned()],
             runtime: None,
             runtime_package: None,
@@ -51,6 +62,11 @@ impl Desired {
 
     pub fn nodes(&self) -> Vec<&'static str> {
         [&self.machines[..], &self.workers].concat()
+    }
+
+    pub fn pool_of(&self, node: &str) -> Option<&Pool> {
+        let is_odd = WORKERS.iter().position(|worker| *worker == node)? % 2 == 1;
+        if is_odd { self.pool.as_ref() } else { None }
     }
 
     pub fn version(&self) -> &'static str {
@@ -74,7 +90,8 @@ impl Desired {
         };
         edit("\"1.37.3\"", versions);
         edit("[\"key1\"]", format!("{:?}", self.encryption_keys));
-        let with_workers = "merge(data.host.fake, data.host.worker)\n  workers = local.workers";
+        let with_workers =
+            format!("merge(data.host.fake, data.host.worker)\n{}", self.worker_inputs());
         edit("data.host.fake\n  nodes ", format!("{with_workers}\n  nodes "));
         if let Some(verbosity) = &self.verbosity {
             edit("audit-log-maxage", format!("v = {verbosity:?}\naudit-log-maxage"));
@@ -89,6 +106,25 @@ impl Desired {
         }
         edit("module.kubernetes.hosts", format!("module.kubernetes.hosts\n{}", self.preparation()));
         hcl + &self.worker_hosts()
+    }
+
+    fn worker_inputs(&self) -> String {
+        let (pooled, others): (Vec<&str>, Vec<&str>) =
+            self.workers.iter().partition(|name| self.pool_of(name).is_some());
+        let map = |names| format!("{{ for name in {names:?} : name => local.workers[name] }}");
+        let mut inputs = format!("workers = {}", map(others));
+        if let Some(Pool { tier, max_pods }) = &self.pool {
+            inputs += &format!(
+                "
+                pools = {{ odd = {{
+                  workers               = {}
+                  labels                = {{ tier = {tier:?} }}
+                  kubelet_configuration = {{ maxPods = {max_pods} }}
+                }} }}",
+                map(pooled)
+            );
+        }
+        inputs
     }
 
     fn preparation(&self) -> String {

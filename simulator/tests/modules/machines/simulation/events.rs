@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_engine::scope::PlanOptions;
 use quorate_transport::fake::HostFault;
 
-use super::desired::{Desired, MACHINES, NEXT_MINOR, RELEASES, WORKERS};
+use super::desired::{Desired, MACHINES, NEXT_MINOR, Pool, RELEASES, WORKERS};
 use super::run::{Ending, Run};
 use crate::machines::kills::Kill;
 use crate::seeds::Rng;
@@ -56,6 +56,11 @@ impl Run {
         }
         if of_kubelets {
             next.max_pods = Some(50 + rng.below(50));
+        }
+        // The pool comes, changes or goes, so that its workers move.
+        if !next.workers.is_empty() && rng.below(2) == 0 {
+            let pool = Pool { tier: format!("t{}", rng.below(9)), max_pods: 10 + rng.below(30) };
+            next.pool = if rng.below(4) == 0 { None } else { Some(pool) };
         }
         self.change_to("change settings", next, rng).await
     }

@@ -28,7 +28,7 @@ const CONTROL_PLANE: [Input; 22] = [
     [
         "node_registration",
         "{ nodes = { taints = [] } }",
-        r#"{ workers = { taints = ["a:NoSchedule"] } }"#,
+        r#"{ workers = { taints = ["a:NoSchedule"], labels = { a = "b" }, kubelet_configuration = { maxPods = 9 } } }"#,
     ],
     ["host_user", "null", r#""ops""#],
     [

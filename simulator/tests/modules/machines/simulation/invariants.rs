@@ -140,6 +140,10 @@ impl Run {
                     ));
                 }
             }
+            let labels = self.cluster.labels(name);
+            if labels["tier"].as_str() != self.desired.pool_of(name).map(|pool| &*pool.tier) {
+                return Err(format!("a label differs | {name} has {labels}"));
+            }
             let pinned = self.desired.runtime_package.as_ref();
             if pinned.is_some_and(|pinned| world.packages.get("containerd") != Some(pinned)) {
                 return Err(format!("a package differs | {name} has {:?}", world.packages));
@@ -157,7 +161,8 @@ impl Run {
     fn expected_files(&self, node: &str) -> Vec<(&'static str, String)> {
         let desired = &self.desired;
         let mut files = vec![("/usr/local/bin/kubelet", desired.version().to_owned())];
-        files.extend(desired.max_pods.map(|count| (KUBELET_CONFIG, format!("maxPods: {count}\n"))));
+        let max_pods = desired.pool_of(node).map(|pool| pool.max_pods).or(desired.max_pods);
+        files.extend(max_pods.map(|count| (KUBELET_CONFIG, format!("maxPods: {count}\n"))));
         files.extend(desired.runtime.clone().map(|content| (RUNTIME_CONFIG, content)));
         if desired.machines.contains(&node) {
             files.push((API_SERVER, format!("kube-apiserver:v{}", desired.components_version())));
