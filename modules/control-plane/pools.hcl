@@ -4,7 +4,7 @@ variable "pools" {
   type        = any
   default     = {}
   nullable    = false
-  description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `labels`, `taints`, `kubelet_flags`, `kubelet_configuration`, `max_unavailable` and `drain_timeout`."
+  description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `labels`, `taints`, `kubelet_flags`, `kubelet_configuration`, `max_unavailable`, `drain_timeout` and `kubelet_version`."
 
   validation {
     condition     = try(alltrue([for name in keys(var.pools) : alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null])]), false)
@@ -26,6 +26,14 @@ variable "pools" {
     condition     = try(length(merge(var.nodes, var.workers, [for pool in var.pools : pool.workers]...)) == length(flatten([keys(var.nodes), keys(var.workers), [for pool in var.pools : keys(pool.workers)]])), true)
     error_message = "A node is listed twice. It can be in only one of `nodes`, `workers` and the pools. To move a worker, remove it from its previous place in the same change."
   }
+  validation {
+    condition     = try(alltrue([for pool in var.pools : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", pool.kubelet_version)) if lookup(pool, "kubelet_version", null) != null]), true)
+    error_message = "kubelet_version must be an exact release, such as 1.36.8."
+  }
+  validation {
+    condition     = try(var.kubernetes_version != null || alltrue([for pool in var.pools : lookup(pool, "kubelet_version", null) == null]), true)
+    error_message = "kubelet_version requires kubernetes_version."
+  }
   # `data "host"` and the nodes refuse these too, but their errors cannot point at this input.
   validation {
     condition     = try(!anytrue(flatten([for pool in var.pools : [for address in pool.workers : can(regex("@|^[^:]*:[^:]*$|^\\[|^([0-9]+[.])+0[0-9][0-9.]*$", address))]])), true)
@@ -34,7 +42,7 @@ variable "pools" {
 }
 
 locals {
-  pool_fields = ["workers", "labels", "taints", "kubelet_flags", "kubelet_configuration", "max_unavailable", "drain_timeout"]
+  pool_fields = ["workers", "labels", "taints", "kubelet_flags", "kubelet_configuration", "max_unavailable", "drain_timeout", "kubelet_version"]
 
   workers   = merge(var.workers, [for pool in var.pools : { for name, address in pool.workers : name => tostring(address) }]...)
   addresses = merge(var.nodes, local.workers)

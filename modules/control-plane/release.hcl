@@ -9,7 +9,11 @@ locals {
   release_nodes   = local.version == null ? {} : { for name, address in local.addresses : name => trimprefix(local.version, "v") }
   emulating_nodes = local.emulating_version == null ? {} : { for name, address in local.addresses : name => trimprefix(local.emulating_version, "v") }
 
+  # A worker whose pool has a `kubelet_version` gets that release too.
+  pinned_nodes = { for name, pool in local.pool : name => trimprefix(pool.kubelet_version, "v") if contains(keys(pool), "kubelet_version") }
+
   staged_releases = merge(
+    { for node, version in local.pinned_nodes : "${node}/${version}" => { node = node, version = version, role = "pinned" } },
     { for node, version in local.release_nodes : "${node}/${version}" => { node = node, version = version, role = "node" } },
     { for node, version in local.emulating_nodes : "${node}/${version}" => { node = node, version = version, role = "emulating" } },
   )
@@ -53,8 +57,16 @@ data "kubernetes_release" "emulating" {
   mirror  = var.kubernetes_mirror
 }
 
+data "kubernetes_release" "pinned" {
+  for_each = local.pinned_nodes
+
+  version = each.value
+  arch    = coalesce(local.hosts[each.key].arch, "amd64")
+  mirror  = var.kubernetes_mirror
+}
+
 locals {
-  downloads = { node = data.kubernetes_release.node, emulating = data.kubernetes_release.emulating }
+  downloads = { node = data.kubernetes_release.node, emulating = data.kubernetes_release.emulating, pinned = data.kubernetes_release.pinned }
 }
 
 resource "host_directory" "staged" {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Plan, PlannedObject};
 use quorate_engine::provider::machines::{
-    Disruption, NodeAction, NodeReport, NodeRole, PartUpgrade,
+    Disruption, NodeAction, NodeReport, NodeRole, PartUpgrade, UpgradeState,
 };
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::builtin_block::BuiltinBlock;
@@ -22,8 +22,8 @@ use super::{creation, folded};
 use crate::wording::text::{count, some_of};
 
 /// The routine settings in which the nodes of a cluster differ.
-const SETTINGS_OF_SOME_NODES: [&str; 4] =
-    ["drain_timeout", "kubelet_patch", "max_unavailable", "pool"];
+const SETTINGS_OF_SOME_NODES: [&str; 5] =
+    ["drain_timeout", "kubelet_patch", "kubelet_version", "max_unavailable", "pool"];
 
 /// Describes what a restore does to Kubernetes. It changes no setting.
 pub fn kubernetes_changes(plan: &Plan) -> Vec<String> {
@@ -57,6 +57,7 @@ pub fn changes(
     let has_upgrade = reported.any(|change| matches!(change.action, NodeAction::Upgrade(_)));
     let mut changes = settings(existing, upgrade.is_some() || has_upgrade);
     changes.extend(upgrade);
+    changes.extend(kubelets_of_pools(nodes));
     changes.extend(notes(objects));
     changes.extend(membership(nodes));
     changes.extend(etcd_certificates(objects));
@@ -96,7 +97,9 @@ fn upgrade(nodes: &[NodeReport]) -> Option<Described> {
     let mut previous = BTreeSet::new();
     let mut target = None;
     for action in nodes.iter().flat_map(NodeReport::actions) {
-        if let NodeAction::Upgrade(PartUpgrade { from, to, .. }) = action {
+        if let NodeAction::Upgrade(PartUpgrade { from, to, state, .. }) = action
+            && !state.is_of_pool()
+        {
             target = Some(to);
             if from != to {
                 previous.insert(from);
@@ -110,6 +113,26 @@ fn upgrade(nodes: &[NodeReport]) -> Option<Described> {
         format!("Upgrade Kubernetes from {} to {target}", some_of(previous))
     };
     Some((ChangeKind::Upgrade, line))
+}
+
+/// Describes the kubelets that follow the `kubelet_version` of their pool.
+fn kubelets_of_pools(nodes: &[NodeReport]) -> Vec<Described> {
+    let mut moves = Vec::new();
+    for node in nodes {
+        for action in node.actions() {
+            let NodeAction::Upgrade(PartUpgrade { to, state, .. }) = action else { continue };
+            let lead = match state {
+                UpgradeState::PoolAdvances => (ChangeKind::Upgrade, "Upgrade"),
+                UpgradeState::PoolReturns => (ChangeKind::Downgrade, "Downgrade"),
+                _ => continue,
+            };
+            moves.push(((lead, to), &node.name));
+        }
+    }
+    let lines = grouped(moves).into_iter().map(|(((kind, verb), to), names)| {
+        (kind, format!("{verb} the kubelet to {to} (on {})", some_of(names)))
+    });
+    lines.collect()
 }
 
 /// Describes the first step of an upgrade, or its rollback.

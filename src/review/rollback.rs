@@ -201,7 +201,9 @@ impl Review<'_> {
 
     fn kubernetes_release(&mut self) {
         let upgrade = self.actions().find_map(|(index, action)| match action {
-            MachineAction::Upgrade(upgrade) => Some((index, upgrade.clone())),
+            MachineAction::Upgrade(upgrade) if !upgrade.state.is_of_pool() => {
+                Some((index, upgrade.clone()))
+            }
             _ => None,
         });
         let Some((index, PartUpgrade { part, from, to, state })) = upgrade else {
@@ -225,7 +227,10 @@ impl Review<'_> {
                  (docs/upgrade-kubernetes.md)"
                     .to_owned(),
             ),
-            UpgradeState::New | UpgradeState::Soaking => None,
+            UpgradeState::New
+            | UpgradeState::Soaking
+            | UpgradeState::PoolAdvances
+            | UpgradeState::PoolReturns => None,
         };
         self.verdicts.forbid(Some(index), why);
         self.verdicts.impossible.extend(advice.map(|advice| (None, vec![advice])));
@@ -342,7 +347,10 @@ impl Review<'_> {
             (_, "extra_args") if setting.key == "wal-dir" => false,
             (_, "extra_args" | "extra_envs" | "unit_settings") => is_routine(comparison, setting),
             (_, "cluster_configuration" | "kubelet_configuration" | "control_plane_files") => true,
-            (ResourceType::KubeadmJoin, "labels") | (_, "kubelet_patch") => true,
+            (ResourceType::KubeadmJoin, "labels") | (_, "kubelet_patch" | "kubelet_version") => {
+                true
+            }
+            (_, "kubelet_flags") => setting.key == "node-labels",
             (_, "taints" | "pool" | "max_unavailable" | "drain_timeout") => true,
             // Once Secrets are encrypted, the list of keys cannot become empty again.
             (_, "encryption_keys") => setting.old.is_some(),

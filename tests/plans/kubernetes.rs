@@ -322,3 +322,19 @@ async fn move_to_a_pool_names_its_workers() {
     let moved = hcl(pool).replace("workers = local.workers", r#"workers = { w0 = "10.0.1.3" }"#);
     golden("kubernetes-pool", &cluster.plan(&moved, Goal::Converge, NOW).await);
 }
+
+#[tokio::test(start_paused = true)]
+async fn pool_that_goes_back_or_catches_up_can_be_reverted() {
+    let with = |field: &str| {
+        let inputs = format!(
+            r#"kubernetes_version = "1.35.0"
+            pools = {{ gpu = {{ workers = {{ w1 = "10.0.1.4", w2 = "10.0.1.5" }}, {field} }} }}"#
+        );
+        hcl(&inputs).replace("workers = local.workers", r#"workers = { w0 = "10.0.1.3" }"#)
+    };
+    let (held, current) = (with(r#"kubelet_version = "1.34.1""#), with(""));
+    for (name, from, to) in [("goes-back", &current, &held), ("catches-up", &held, &current)] {
+        let plan = running(from).await.plan(to, Goal::Converge, NOW).await;
+        golden(&format!("kubernetes-pool-{name}"), summary(&plan));
+    }
+}

@@ -170,7 +170,7 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
             | "stacked",
         )
         | (EtcdCluster, _)
-        | (KubeadmNode, "pool" | "max_unavailable" | "drain_timeout")
+        | (KubeadmNode, "kubelet_version" | "pool" | "max_unavailable" | "drain_timeout")
         | (PkiCa, "common_name" | "labels")
         | (PkiCa | PkiCertificate, "algorithm" | "validity_hours" | "renew_before_hours")
         | (HostFile, "schedule" | "keep" | "keep_days" | "region" | "overwrite")

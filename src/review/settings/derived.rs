@@ -81,10 +81,12 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         // may have another architecture.
         (KubeadmNode, "binary_checksums") => {
             let [old, new] = [comparison.old(), comparison.after()]
-                .map(|side| text(side?, "kubernetes_version"));
+                .map(|side| text(side?, "kubelet_version").or(text(side?, "kubernetes_version")));
             comparison.is_new() || old != new
         }
         (KubeadmNode, "other_api_servers" | "stacked") => true,
+        // The node's `kubeadm_node` has the same.
+        (KubeadmJoin, "kubelet_version") => true,
         (_, "nodes" | "control_planes") => {
             setting.old.is_none() || setting.new.is_none() || !is_node_address(setting)
         }

@@ -90,12 +90,21 @@ pub enum UpgradeState {
     },
     /// A node may have run the new release without emulation.
     Irreversible,
+    /// A kubelet gets the later release of its pool, which can go back again.
+    PoolAdvances,
+    /// A kubelet goes back to the earlier release of its pool.
+    PoolReturns,
 }
 
 impl UpgradeState {
     /// Returns true if an earlier run has begun what this plan does.
     pub fn has_begun(&self) -> bool {
         matches!(self, UpgradeState::Withdrawable { .. } | UpgradeState::Irreversible)
+    }
+
+    /// Returns true if the version is that of a pool, and not that of the cluster.
+    pub fn is_of_pool(&self) -> bool {
+        matches!(self, UpgradeState::PoolAdvances | UpgradeState::PoolReturns)
     }
 }
 
@@ -173,6 +182,11 @@ impl Disruption {
         let name = &self.name;
         let action = match &self.action {
             MachineAction::Restart(programs) => format!("restarts {}", programs.join(", ")),
+            MachineAction::Upgrade(PartUpgrade {
+                to, state: UpgradeState::PoolReturns, ..
+            }) => {
+                format!("downgrades its kubelet to {to}")
+            }
             MachineAction::Upgrade(PartUpgrade { part, to, .. }) => match part {
                 UpgradedPart::ControlPlane => format!("upgrades its control plane to {to}"),
                 UpgradedPart::Kubelet => format!("upgrades its kubelet to {to}"),

@@ -233,6 +233,24 @@ pub(crate) fn remove_node(host: &Host) -> Vec<Step> {
     [stop].into_iter().chain(files).chain([certificates, backup::remove_all(host)]).collect()
 }
 
+/// The files in which a kubelet records the resources that it has given to pods.
+const CHECKPOINTS: [&str; 6] = [
+    "/var/lib/kubelet/actuated_pods_state",
+    "/var/lib/kubelet/allocated_pods_state",
+    "/var/lib/kubelet/cpu_manager_state",
+    "/var/lib/kubelet/dra_manager_state",
+    "/var/lib/kubelet/memory_manager_state",
+    "/var/lib/kubelet/pod_status_manager_state",
+];
+
+/// Stops the kubelet of a drained node, and removes its checkpoints. An older kubelet exits if a
+/// newer one has changed their format, and then asks for just this. (kubernetes/kubernetes#86689)
+pub(crate) fn remove_checkpoints(host: &Host) -> Vec<Step> {
+    let mut steps = vec![unit::unit(host, KUBELET, UnitVerb::Stop)];
+    steps.extend(CHECKPOINTS.map(|path| files::remove(host, path)));
+    steps
+}
+
 /// Returns true if a reply to [`process`] lists a process.
 pub(crate) fn runs(reply: &Reply) -> bool {
     matches!(reply, Reply::Processes(pids) if !pids.is_empty())

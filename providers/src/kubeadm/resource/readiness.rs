@@ -231,6 +231,11 @@ impl NewNode {
         })
     }
 
+    /// Follows the `kubelet_version` of the node's pool.
+    pub(crate) fn pin_kubelet(&mut self, version: String) {
+        self.binaries = BinarySource::Quorate(version);
+    }
+
     /// Follows the settings that the node's kubelet has on top of those of the cluster.
     pub(crate) fn follow_patch(&mut self, patch: &KubeletPatch) {
         for (field, check) in

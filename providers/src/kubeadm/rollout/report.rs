@@ -13,11 +13,11 @@ use quorate_engine::provider::machines::{
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
-use super::kind;
+use super::{kind, upgrade_state};
 use crate::attrs;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
-use crate::kubeadm::resource::node_config::versions::{NodeVersions, wanted_version};
+use crate::kubeadm::resource::node_config::versions::{NodeVersions, WantedVersions};
 use crate::kubeadm::resource::node_config::{self, NodeAttrs};
 use crate::kubeadm::resource::{cluster, join};
 use crate::kubeadm::spec::version::is_behind;
@@ -63,15 +63,17 @@ pub(super) fn waiting_upgrade(
 ) -> Option<NodeReport> {
     let Node { cluster, role, name } = Node::of_settings(object)?;
     let versions = NodeVersions::of(object.before?)?;
-    let to = wanted_version(object.after?)?;
-    let parts = [
-        (UpgradedPart::ControlPlane, versions.components),
-        (UpgradedPart::Kubelet, versions.kubelet),
+    let wanted = WantedVersions::of(object.after?)?;
+    let of_control_plane = |from: &Option<String>| {
+        let from = from.clone().filter(|from| is_behind(Some(from), &wanted.kubernetes))?;
+        let to = wanted.kubernetes.clone();
+        Some(PartUpgrade { part: UpgradedPart::ControlPlane, from, to, state: state.clone() })
+    };
+    let upgrade = of_control_plane(&versions.components)
+        .or_else(|| upgrade_state::of_kubelet(object.before?, &wanted, state))
         // The add-ons are upgraded with the components of a node.
-        (UpgradedPart::ControlPlane, versions.addons),
-    ];
-    let (part, from) = parts.into_iter().find(|(_, from)| is_behind(from.as_deref(), &to))?;
-    let action = NodeAction::Upgrade(PartUpgrade { part, from: from?, to, state: state.clone() });
+        .or_else(|| of_control_plane(&versions.addons))?;
+    let action = NodeAction::Upgrade(upgrade);
     let changes = vec![ReportedChange { action, status: ChangeStatus::Waiting(reason.clone()) }];
     Some(NodeReport { cluster, role, name, changes })
 }

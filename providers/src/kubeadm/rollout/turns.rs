@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{
-    ApiServerEffect, Disruption, Drain, MachineAction, PartUpgrade, UpgradedPart,
+    ApiServerEffect, Disruption, Drain, MachineAction, PartUpgrade, UpgradeState, UpgradedPart,
 };
 use quorate_engine::world::{Host, Step};
 
@@ -64,6 +64,10 @@ impl KubernetesRollout {
             }
             MachineAction::Upgrade(PartUpgrade { part: UpgradedPart::ControlPlane, .. }) => {
                 (false, true)
+            }
+            // The kubelet loses its record of what the pods have been given.
+            MachineAction::Upgrade(PartUpgrade { state: UpgradeState::PoolReturns, .. }) => {
+                (true, false)
             }
             MachineAction::Upgrade(PartUpgrade {
                 part: UpgradedPart::Kubelet, from, to, ..

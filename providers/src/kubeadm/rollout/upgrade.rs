@@ -41,12 +41,15 @@ use crate::kubeadm::observe::reading::ANY_ADDRESS;
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::observe::{addons, other_pods};
 use crate::kubeadm::resource::cluster;
-use crate::kubeadm::resource::node_config::versions::{NodeVersions, wanted_version};
+use crate::kubeadm::resource::node_config::versions::{
+    NodeVersions, WantedVersions, wanted_version,
+};
 use crate::kubeadm::resource::node_config::waits::{self, OnCrash};
 use crate::kubeadm::resource::node_config::{NodeAttrs, upgrade_stages};
 use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{Declared, Inherited};
+use crate::kubeadm::spec::kubelet_version::pinned_version;
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubeadm::spec::version::is_behind;
@@ -70,6 +73,8 @@ const RENEW: &str = "--certificate-renewal=true";
 /// A running node that the plan covers.
 struct UpgradingNode<'a> {
     addr: &'a InstanceAddr,
+    /// Its `kubeadm_node`, as refreshed.
+    before: &'a Value,
     job: Option<Job>,
     machine: &'a NodeHost,
     upgrade: NodeUpgrade,
@@ -77,7 +82,7 @@ struct UpgradingNode<'a> {
 
 impl UpgradingNode<'_> {
     fn needs_upgrade(&self) -> bool {
-        self.upgrade.versions.need_upgrade(&self.upgrade.to)
+        self.upgrade.versions.need_upgrade(&self.upgrade.wanted)
     }
 
     fn has_old_components(&self) -> bool {
@@ -98,18 +103,10 @@ impl UpgradingNode<'_> {
     fn turn(
         &self,
         rollout: &KubernetesRollout,
-        part: UpgradedPart,
-        from: &str,
+        upgrade: PartUpgrade,
         attempt: NodeAttempt,
-        state: &UpgradeState,
     ) -> NodeTurn {
-        let action = MachineAction::Upgrade(PartUpgrade {
-            part,
-            from: from.to_owned(),
-            to: self.upgrade.to.clone(),
-            state: state.clone(),
-        });
-        let mut turn = rollout.turn(self.machine, action, attempt);
+        let mut turn = rollout.turn(self.machine, MachineAction::Upgrade(upgrade), attempt);
         turn.disruption.objects.push(self.addr.clone());
         turn
     }
@@ -212,15 +209,17 @@ impl<'a> RolloutPlanner<'a> {
         let mut nodes = Vec::new();
         for object in self.node_objects(cluster) {
             let Some((before, after)) = object.before.zip(object.after) else { continue };
-            let Some(to) = wanted_version(after) else { continue };
+            let Some(wanted) = WantedVersions::of(after) else { continue };
             let Some(versions) = NodeVersions::of(before) else { continue };
-            let is_behind = versions.need_upgrade(&to);
+            let is_behind = versions.need_upgrade(&wanted);
+            let to = wanted.kubernetes;
             let node =
                 NodeUpgrade::of(versions, to, [before, after], configured).and_then(|upgrade| {
                     let (_, machine) =
                         self.node_on(upgrade.host()).ok_or("its host is not listed as a node")?;
                     Ok(UpgradingNode {
                         addr: object.addr,
+                        before,
                         job: object.apply.map(|(job, _)| job),
                         machine,
                         upgrade,
@@ -340,7 +339,13 @@ impl<'a> RolloutPlanner<'a> {
             let versions = &node.upgrade.versions;
             let Some((job, from)) = node.job.zip(versions.components.as_ref()) else { continue };
             let attempt = NodeAttempt::resumed_if(versions.is_unfinished);
-            let mut turn = node.turn(rollout, UpgradedPart::ControlPlane, from, attempt, state);
+            let upgrade = PartUpgrade {
+                part: UpgradedPart::ControlPlane,
+                from: from.clone(),
+                to: node.upgrade.to.clone(),
+                state: state.clone(),
+            };
+            let mut turn = node.turn(rollout, upgrade, attempt);
             turn.disruption.overwritten = std::mem::take(&mut overwritten);
             // kubeadm tells the last node by the images, which a soak period has changed already.
             // It would give kube-proxy a later release than the other API servers behave like.
@@ -388,14 +393,16 @@ impl<'a> RolloutPlanner<'a> {
     ) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
-        let Some(from) = &versions.kubelet else { return };
-        if !is_behind(Some(from), &node.upgrade.to) {
+        let Some(upgrade) = upgrade_state::of_kubelet(node.before, &node.upgrade.wanted, state)
+        else {
             return;
-        }
+        };
         let attempt = NodeAttempt::resumed_if(versions.is_kubelet_unfinished);
-        let turn = node.turn(rollout, UpgradedPart::Kubelet, from, attempt, state);
-        let mut protection =
-            Protection { advice: Some(way_forward()), ..node.upgrade.kubelet(from, turn.guards) };
+        let turn = node.turn(rollout, upgrade.clone(), attempt);
+        let mut protection = Protection {
+            advice: Some(way_forward()),
+            ..node.upgrade.kubelet(&upgrade, turn.guards)
+        };
         let is_staged = node.machine.is_control_plane || !state.has_begun();
         if !is_staged {
             protection.before.splice(..0, node.upgrade.stage());
@@ -420,6 +427,8 @@ pub(super) struct NodeUpgrade {
     versions: NodeVersions,
     /// The declared version.
     to: String,
+    /// That version, and the one of the kubelet.
+    wanted: WantedVersions,
     node: NodeAttrs,
     running: RunningNode,
     declared: Declared,
@@ -451,7 +460,9 @@ impl NodeUpgrade {
             encryption_file: running.encryption_file.as_deref(),
             cgroup_driver: running.cgroup_driver.as_deref(),
         };
-        let settings = declared.patched().settings(&inherited).map_err(why)?;
+        let wanted = WantedVersions { kubernetes: to.clone(), pinned: pinned_version(after) };
+        let of_kubelet = Inherited { version: wanted.kubelet(), ..inherited };
+        let settings = declared.patched().settings(&of_kubelet).map_err(why)?;
         let mut images = Declared::of(cluster).map_err(why)?.settings(&inherited).map_err(why)?;
         // Workers get these too, and a flag may be a secret.
         for component in Component::ALL {
@@ -461,6 +472,7 @@ impl NodeUpgrade {
         Ok(NodeUpgrade {
             versions,
             to,
+            wanted,
             node: NodeAttrs::read(after).map_err(why)?,
             running,
             declared,
@@ -486,7 +498,7 @@ impl NodeUpgrade {
         let addons = ["coredns", "kube-proxy"].into_iter();
         programs.extend(addons.filter(|addon| !self.skipped.skips_addon(addon)));
         let mut steps = self.ensure_images(&programs);
-        let staged_dir = &binaries::staged_dir(&self.to);
+        let staged_dir = &binaries::staged_dir(self.wanted.kubelet());
         steps.extend(trial::steps(self.host(), staged_dir, &self.settings, is_control_plane));
         steps
     }
@@ -555,7 +567,8 @@ impl NodeUpgrade {
 
     /// Upgrades the kubelet. The binary that systemd starts changes only after the drain, so that a
     /// power cut never gives the old kubelet's pods to the new one.
-    fn kubelet(&self, from: &str, guards: Guards) -> Protection {
+    fn kubelet(&self, upgrade: &PartUpgrade, guards: Guards) -> Protection {
+        let PartUpgrade { from, to, state, .. } = upgrade;
         let host = self.host();
         let mut prepare = Vec::new();
         if self.versions.is_kubelet_unfinished {
@@ -573,7 +586,11 @@ impl NodeUpgrade {
         prepare.push(self.kubeadm_upgrade(Procedure::UpgradeNode, &[], skipped));
         let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
         restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
-        let mut change = binaries::activate_kubelet(host, from, &self.to);
+        let mut change = Vec::new();
+        if *state == UpgradeState::PoolReturns {
+            change.extend(node::remove_checkpoints(host));
+        }
+        change.extend(binaries::activate_kubelet(host, from, to));
         change.extend(restart.clone());
         // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
         let replaced = binaries::kubelet_files();

@@ -11,8 +11,14 @@ pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {
         if job.effects.iter().any(|(_, effect)| *effect == NodeEffect::Leave) {
             continue;
         }
-        for (node, effect) in &job.effects {
+        for (position, (node, effect)) in job.effects.iter().enumerate() {
             let NodeEffect::Stop(program) = effect else { continue };
+            // The job changes files that the program would write again while it runs.
+            let restart = NodeEffect::Restart(program.clone());
+            let mut later = job.effects[position..].iter();
+            if later.any(|(other, effect)| other.key() == node.key() && *effect == restart) {
+                continue;
+            }
             if node.stays && (program == KUBELET || is_runtime(program)) {
                 let name = &node.machine.name;
                 return Err(format!("{} would take {program} from the node {name}", job.addr));

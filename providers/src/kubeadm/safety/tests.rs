@@ -194,6 +194,13 @@ fn node_that_stays_keeps_its_runtime() {
 }
 
 #[test]
+fn program_may_stop_only_before_its_restart() {
+    let steps = |verbs: [UnitVerb; 2]| verbs.map(|verb| containerd("worker", verb)).concat();
+    Case::of([steps([UnitVerb::Stop, UnitVerb::Restart])]).assert_safe();
+    Case::of([steps([UnitVerb::Restart, UnitVerb::Stop])]).assert_refused("would take containerd");
+}
+
+#[test]
 fn kubelet_follows_all_api_servers() {
     let kubelet = || vec![install_kubelet("worker", "1.34.3", "1.35.0")];
     let [cp0, cp1] = ["cp0", "cp1"].map(|node| move || upgrade_components(node));

@@ -10,6 +10,7 @@ pub mod encryption_config;
 pub(crate) mod etcd_endpoints;
 pub(crate) mod keys;
 pub(crate) mod kubelet_patch;
+pub(crate) mod kubelet_version;
 pub(crate) mod local_etcd;
 pub mod node_host;
 pub(crate) mod paths;

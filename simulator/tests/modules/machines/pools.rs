@@ -1,11 +1,18 @@
 //! Pools of workers, and the labels and the kubelet settings of single nodes.
 
+use std::time::Duration;
+
+use quorate_engine::world::{EndedRun, Ending, Reply, Requirement, Runs, StartRequirement};
+use quorate_simulator::API_SERVER;
 use serde_json::{Value as Json, json};
 
 use super::kills::Kill;
 use super::upgrades::{NEW, NODES, OLD};
 use super::{Cluster, NONE, assert_fails, without};
 use crate::control_plane::read;
+use crate::fixture::Fixture;
+use crate::latency::Latency;
+use crate::nodes::{finding, status};
 use crate::text;
 
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
@@ -29,6 +36,12 @@ fn pooled(fields: &str, inputs: &str) -> String {
          pools = {{ gpu = {{ workers = {{ {WORKER1} }}, {fields} }} }}
          {inputs}"
     ))
+}
+
+/// Returns the cluster at a `version`, in which the pool holds worker1 at another one.
+fn held(version: &str, kubelet: &str) -> String {
+    let of_pool = format!("kubelet_version = {kubelet:?}");
+    pooled(&of_pool, &format!("kubernetes_version = {version:?}"))
 }
 
 impl Cluster {
@@ -126,6 +139,10 @@ async fn invalid_pool_and_unsafe_move_are_refused() {
             pooled(r#"kubelet_configuration = { cgroupDriver = "cgroupfs" }"#, ""),
             "its own `cgroupDriver`",
         ),
+        (pooled(r#"kubelet_version = "1.34.1""#, ""), "requires kubernetes_version"),
+        (held("1.34.1", "1.34"), "an exact release"),
+        (held("1.34.1", "1.34.2"), "newer than the cluster's"),
+        (held("1.34.1", "1.30.9"), "no kubelet before 1.31"),
         (pooled("max_unavailable = 0", ""), "neither a whole number"),
         (pooled("drain_timeout = 600", ""), "is not a duration"),
         (pooled(r#"taints = ["a:NoExecute"]"#, ""), "would delete the pods on worker1"),
@@ -137,7 +154,7 @@ async fn invalid_pool_and_unsafe_move_are_refused() {
     let misspelled = pooled("kubelet_configuration = { logging = { verbosty = 1 } }", "");
     let planned = cluster.bench.plan(&misspelled).await;
     assert!(!planned.is_complete && planned.steps.is_empty(), "{:?}", planned.steps);
-    let warnings = text(&planned.diagnostics);
+    let warnings = format!("{:?}", planned.unreached);
     assert!(warnings.contains("verbosty"), "{warnings}");
 }
 
@@ -201,7 +218,7 @@ async fn new_node_takes_no_pod_until_it_has_its_labels_however_its_join_is_inter
     for round_trip in 0.. {
         let cluster = Cluster::running().await;
         cluster.apply(&without(&["worker1"])).await.unwrap();
-        let kill = Kill { round_trip, delay: std::time::Duration::ZERO };
+        let kill = Kill { round_trip, delay: Duration::ZERO };
         let was_killed = cluster.kill(kill, cluster.apply(&hcl)).await.is_some();
         let is_registered = cluster.simulation.node_names().contains(&"worker1".to_owned());
         if is_registered && cluster.labels("worker1") == json!({}) {
@@ -284,4 +301,106 @@ async fn own_kubelet_settings_change_drift_and_roll_back_on_their_node_only() {
     cluster.apply(&without(&[])).await.unwrap();
     assert_eq!(cluster.max_pods(), [None; 4]);
     assert_eq!(worker.world().text(PATCH), None);
+}
+
+/// Applies, and returns the turns of worker1.
+async fn turns_of_pool(cluster: &Cluster, hcl: &str) -> Vec<String> {
+    let planned = cluster.bench.apply(hcl).await;
+    assert!(planned.is_complete, "{}", text(&planned.diagnostics));
+    assert_eq!(cluster.bench.plan(hcl).await.changes, NONE);
+    cluster.assert_undisturbed();
+    super::descriptions(planned.disruptions.iter().filter(|turn| turn.name == "worker1"))
+}
+
+#[tokio::test(start_paused = true)]
+async fn pool_stays_behind_for_two_upgrades_and_is_drained_once() {
+    let cluster = Cluster::create(&held(OLD, OLD)).await;
+    cluster.simulation.workload(|workload| workload.add_pod("web", "worker1", Some("ReplicaSet")));
+    for version in [NEW, "1.36.0"] {
+        cluster.simulation.forget_snapshots();
+        assert_eq!(turns_of_pool(&cluster, &held(version, OLD)).await, NONE);
+        assert!(cluster.has_binary("worker0", "kubelet", version));
+        assert!(cluster.has_binary("worker1", "kubelet", OLD));
+    }
+
+    // Its settings still change, with the kubeadm of the cluster.
+    let with_settings = |hcl: String| {
+        hcl.replace(
+            "kubernetes_version = \"1.36",
+            "kubelet_configuration = { maxPods = 50 }\nkubernetes_version = \"1.36",
+        )
+    };
+    let turns = turns_of_pool(&cluster, &with_settings(held("1.36.0", OLD))).await;
+    assert_eq!(turns, ["worker1 restarts kubelet"]);
+    assert!(cluster.has_binary("worker1", "kubeadm", "1.36.0"));
+    assert!(cluster.has_binary("worker1", "kubelet", OLD));
+
+    let released = with_settings(pooled("", r#"kubernetes_version = "1.36.0""#));
+    let [turn] = &turns_of_pool(&cluster, &released).await[..] else { panic!("not one turn") };
+    assert!(turn.contains("is drained") && turn.ends_with("upgrades its kubelet to 1.36.0"));
+    assert!(cluster.has_binary("worker1", "kubelet", "1.36.0"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_worker_gets_the_kubelet_of_its_pool_and_the_kubeadm_of_the_cluster() {
+    let cluster = Cluster::create(&held(NEW, OLD)).await;
+    assert!(cluster.has_binary("worker1", "kubelet", OLD));
+    assert!(cluster.has_binary("worker1", "kubeadm", NEW));
+    assert_eq!(cluster.bench.plan(&held(NEW, OLD)).await.changes, NONE);
+
+    cluster.host("worker1").put("/usr/local/bin/kubelet", 0o755, b"kubelet v1.34.1\nother build");
+    assert_eq!(turns_of_pool(&cluster, &held(NEW, OLD)).await, ["worker1 restarts kubelet"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn pool_goes_back_with_a_drain_and_without_its_checkpoints() {
+    let checkpoint = "/var/lib/kubelet/cpu_manager_state";
+    let cluster = Cluster::create(&held("1.35.1", "1.35.1")).await;
+    for release in [NEW, OLD] {
+        cluster.host("worker1").put(checkpoint, 0o600, b"of a later release");
+        let turns = turns_of_pool(&cluster, &held("1.35.1", release)).await;
+        let [turn] = &turns[..] else { panic!("{turns:?}") };
+        assert!(turn.contains("is drained") && turn.contains("downgrades its kubelet"), "{turn}");
+        assert!(cluster.has_binary("worker1", "kubelet", release));
+        assert_eq!(cluster.host("worker1").world().text(checkpoint), None);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn interrupted_move_of_a_pool_is_finished_or_taken_back() {
+    for (from, to) in [(OLD, NEW), (NEW, OLD)] {
+        let Cluster { bench, fakes, simulation } = Cluster::create(&held(NEW, from)).await;
+        let fixture = Fixture::of(&bench, fakes, simulation);
+        for round_trip in 0.. {
+            let (mut bench, fakes, simulation) = fixture.copy();
+            bench.latency = Latency { pause: Duration::from_secs(2), seed: Some(1) };
+            let cluster = Cluster { bench, fakes, simulation };
+            let kill = Kill { round_trip, delay: Duration::ZERO };
+            if cluster.kill(kill, cluster.apply(&held(NEW, to))).await.is_none() {
+                break;
+            }
+            let wanted = if round_trip % 2 == 0 { from } else { to };
+            turns_of_pool(&cluster, &held(NEW, wanted)).await;
+            assert!(cluster.has_binary("worker1", "kubelet", wanted), "{round_trip}");
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_quotes_the_kubelet_that_has_exited_during_its_join() {
+    let cluster = Cluster::running().await;
+    let worker = cluster.host("worker1");
+    worker.world().files.remove("/etc/kubernetes/kubelet.conf");
+    worker.put(CONFIG, 0o600, b"maxPods: broken\n");
+    let starts = Requirement::Start(StartRequirement::KubeletStarts(API_SERVER.to_owned()));
+    worker.world().unmet.insert(starts, "the kubelet's kubeconfig is missing");
+    let error = r#"E0108 17:20:40.1 1 run.go:72] "command failed" err="invalid flag --a""#;
+    let last = EndedRun { ending: Ending::Status(1), ago: Duration::ZERO, log: vec![error.into()] };
+    let runs = Reply::Runs(Box::new(Runs { last: Some(last), ..Runs::default() }));
+    cluster.simulation.kubernetes(|kubernetes| kubernetes.replies.push(("worker1", "Runs", runs)));
+
+    let report = status(&cluster.bench).await;
+    let reported = finding(&report, "node_not_ready");
+    assert!(reported.contains("invalid flag --a"), "{reported}");
+    assert_eq!(finding(&report, "kubelet_cannot_run"), "");
 }

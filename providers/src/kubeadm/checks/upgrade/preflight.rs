@@ -21,6 +21,7 @@ use crate::kubeadm::resource::node_config::versions::{
 use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
+use crate::kubeadm::spec::kubelet_version::pinned_version;
 use crate::kubeadm::status::{Kubernetes, ReportedNode};
 
 /// Returns the errors and warnings about the upgrades of a plan. A plan without one asks nothing.
@@ -67,7 +68,7 @@ impl<'p> Upgrade<'p> {
         let mut queries = Vec::new();
         let mut asked = Vec::new();
         for (node, versions) in &self.nodes {
-            if parse(versions.kubelet.as_deref()) == Some(self.to) {
+            if parse(versions.kubelet.as_deref()) == Some(self.kubelet_of(node.after)) {
                 continue;
             }
             let activation = node.steps.iter().find(|step| binaries::installs_kubelet(step));
@@ -91,6 +92,11 @@ impl<'p> Upgrade<'p> {
         Some(if has_begun { error.about(first.to_string()) } else { error })
     }
 
+    /// Returns the release that the kubelet of a `kubeadm_node` gets.
+    fn kubelet_of(&self, node: &Value) -> KubernetesVersion {
+        parse(pinned_version(node).as_deref()).unwrap_or(self.to)
+    }
+
     async fn problems_of_node(&self, look: &dyn Look, object: &Value, host: &Host) -> Vec<String> {
         let name = attrs::text(object, "node_name").unwrap_or_default();
         let replies = look.ask(host, vec![Query::Facts]).await.unwrap_or_default();
@@ -98,7 +104,7 @@ impl<'p> Upgrade<'p> {
         let Ok(facts) = Facts::read(facts) else { return Vec::new() };
         let Ok(mut node) = NewNode::of(self.cluster.after, name, None) else { return Vec::new() };
         node.follow_patch(&KubeletPatch::of(object).unwrap_or_default());
-        let problems = node.obstacles_to(&facts, self.to).into_iter();
+        let problems = node.obstacles_to(&facts, self.kubelet_of(object)).into_iter();
         problems.map(|problem| format!("{name}: {problem}")).collect()
     }
 

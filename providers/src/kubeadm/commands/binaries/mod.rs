@@ -80,8 +80,12 @@ pub fn staged_dir(version: &str) -> String {
 /// Gives the declared release to a new node, or to one that has it from other binaries. Without a
 /// release, the binaries are the user's.
 pub(crate) fn activate(host: &Host, version: Option<&str>) -> Vec<Step> {
-    let Some(version) = version else { return Vec::new() };
-    [activate_tools(host, version), activate_kubelet(host, version, version)].concat()
+    version.map(|version| activate_with_kubelet(host, version, version)).unwrap_or_default()
+}
+
+/// Like [`activate`], for a new worker whose kubelet may have an older release.
+pub(crate) fn activate_with_kubelet(host: &Host, version: &str, kubelet: &str) -> Vec<Step> {
+    [activate_tools(host, version), activate_kubelet(host, kubelet, kubelet)].concat()
 }
 
 /// Makes the staged kubeadm and kubectl the active ones.

@@ -49,6 +49,7 @@ use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::kubelet_patch::{KubeletPatch, KubeletPatchAttrs};
+use crate::kubeadm::spec::kubelet_version::{KubeletVersionAttrs, pinned_version};
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths::{self, KUBELET_CONF};
 use crate::kubeadm::spec::registration::{KubeletFlags, Registration, RegistrationAttrs};
@@ -102,7 +103,13 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         "kubeadm_join",
         0,
         about,
-        [JoinAttrs::schema(), RegistrationAttrs::schema(), KubeletPatchAttrs::schema()].concat(),
+        [
+            JoinAttrs::schema(),
+            RegistrationAttrs::schema(),
+            KubeletPatchAttrs::schema(),
+            KubeletVersionAttrs::schema(),
+        ]
+        .concat(),
     )
 });
 
@@ -186,7 +193,8 @@ impl Resource for KubeadmJoin {
         ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
-        for name in RegistrationAttrs::NAMES.into_iter().chain(KubeletPatchAttrs::NAMES) {
+        let of_kubelet = KubeletPatchAttrs::NAMES.into_iter().chain(KubeletVersionAttrs::NAMES);
+        for name in RegistrationAttrs::NAMES.into_iter().chain(of_kubelet) {
             if attrs::any_unknown(request.proposed, &[name]) {
                 return Err(<String as attrs::typed::Attribute>::refusal(name));
             }
@@ -499,9 +507,12 @@ impl JoinAttrs {
         let is_control_plane = !keys.is_empty();
         let options = Options::read(cluster_of(request.config))?.despite(request.missing);
         let mut steps = vec![restart::until_ready(via), node::gate(host, "join", is_retry)];
-        let declared_version =
-            ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version();
-        steps.extend(binaries::activate(host, declared_version.as_deref()));
+        if let Some(version) =
+            ControlPlaneAttrs::of(cluster_of(request.config)).kubernetes_version()
+        {
+            let kubelet = pinned_version(request.proposed).unwrap_or_else(|| version.clone());
+            steps.extend(binaries::activate_with_kubelet(host, &version, &kubelet));
+        }
         let was_node = is_retry || request.lost.is_some() || request.replaced.is_some();
         steps.push(self.until_ready_for_kubeadm(request)?);
 
@@ -596,6 +607,9 @@ impl JoinAttrs {
         let cluster = cluster_of(request.config);
         let version = ControlPlaneAttrs::of(cluster).joining().and_then(|joining| joining.version);
         let mut node = NewNode::of(cluster, &self.node_name, version)?;
+        if let Some(version) = pinned_version(request.proposed) {
+            node.pin_kubelet(version);
+        }
         node.follow_patch(&KubeletPatch::of(request.proposed)?);
         node.address = node.address.or(JoinAttrs::of(request.config).address());
         let replaced_host = request.replaced.and_then(|replaced| JoinAttrs::of(replaced).host());

@@ -7,7 +7,8 @@ use quorate_engine::provider::PlanRequest;
 use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, Step};
 
-use super::{NodeAttrs, versions};
+use super::NodeAttrs;
+use super::versions::WantedVersions;
 use crate::host::facts::Facts;
 use crate::kubeadm::commands::backup::Backups;
 use crate::kubeadm::commands::binaries::{self, Binary, FileDigests, UNIT_FILES};
@@ -20,7 +21,8 @@ pub(crate) fn needed(
     running: &RunningNode,
     condition: &NodeCondition,
 ) -> Option<String> {
-    let version = versions::wanted_version(request.proposed)?;
+    let versions = WantedVersions::of(request.proposed)?;
+    let version = versions.kubelet().to_owned();
     let wanted = declared_digests(request.proposed)?;
     // A half-upgraded node counts as having its old version, and has backups of its own.
     if condition.upgrade.is_unfinished || condition.upgrade.is_kubelet_unfinished {
@@ -31,7 +33,7 @@ pub(crate) fn needed(
         return None;
     }
     // A damaged binary cannot tell its version.
-    let recorded = || versions::wanted_version(request.prior?);
+    let recorded = || Some(WantedVersions::of(request.prior?)?.kubelet().to_owned());
     if running.kubelet_version.clone().or_else(recorded)? != version {
         return None;
     }
@@ -41,7 +43,11 @@ pub(crate) fn needed(
     }
     // An offline plan has only the state.
     let installed = condition.installed.clone().or_else(|| declared_digests(request.prior?));
-    (installed != Some(wanted)).then_some(version)
+    let Some(installed) = installed else { return Some(version) };
+    // A worker that stays behind has the kubeadm and the kubectl that it has last needed.
+    let paths =
+        if versions.is_held() { binaries::kubelet_files() } else { binaries::installed_files() };
+    paths.iter().any(|path| installed.get(path) != wanted.get(path)).then_some(version)
 }
 
 /// Returns the digests that an object gives the [`binaries::installed_files`], or `None` if it
@@ -64,7 +70,7 @@ pub(crate) fn override_warning(
     condition: &NodeCondition,
 ) -> Option<Diagnostic> {
     let node = NodeAttrs::of(request.proposed);
-    let version = node.kubernetes_version()?;
+    let version = WantedVersions::of(request.proposed)?.kubelet().to_owned();
     let installed = condition.installed.as_ref()?;
     if UNIT_FILES.iter().any(|(path, _)| !installed.contains_key(*path)) {
         return None;

@@ -31,6 +31,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
 use quorate_transport::script::is_set_by_kubelet_flag;
 
+use self::versions::WantedVersions;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::kube_formats::version::minor_of;
@@ -42,6 +43,7 @@ use crate::kubeadm::observe::reading::{Reading, ReadingRequest, Versions};
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::EmulationAttrs;
 use crate::kubeadm::spec::kubelet_patch::KubeletPatchAttrs;
+use crate::kubeadm::spec::kubelet_version::{self, KubeletVersionAttrs};
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
@@ -73,7 +75,7 @@ attributes! {
         /// The Kubernetes version, whose binaries must be staged. A node that is behind is
         /// upgraded.
         optional kubernetes_version: Option<String> = None,
-        /// The `checksums` of that version's `data.kubernetes_release`. A node that has other
+        /// The `checksums` of the kubelet's `data.kubernetes_release`. A node that has other
         /// binaries of the version, such as those of packages, gets the staged ones.
         optional binary_checksums: Given<Option<BTreeMap<String, String>>> = None,
         /// The container runtime socket. Set this if kubeadm cannot detect it.
@@ -156,6 +158,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
             DeclaredAttrs::schema(),
             EmulationAttrs::schema(),
             KubeletPatchAttrs::schema(),
+            KubeletVersionAttrs::schema(),
             PoolAttrs::schema(),
         ]
         .concat(),
@@ -274,9 +277,21 @@ impl Resource for KubeadmNode {
 
 fn check_settings(config: &Value) -> Result<(), Refusal> {
     Declared::check(config)?;
-    let version = versions::wanted_version(config);
-    Declared::of(config)?.check_kubelet_patch(version.as_deref().and_then(minor_of))?;
+    check_pinned_version(config)?;
+    let minor = WantedVersions::of(config).and_then(|wanted| minor_of(wanted.kubelet()));
+    Declared::of(config)?.check_kubelet_patch(minor)?;
     encryption::check(config)
+}
+
+fn check_pinned_version(config: &Value) -> Result<(), Refusal> {
+    let Some(pinned) = kubelet_version::pinned_version(config) else { return Ok(()) };
+    let is_set = |name| !attrs::is_empty(config, name);
+    if is_set(Names::<NodeAttrs>::address) || !is_set(Names::<NodeAttrs>::kubernetes_version) {
+        let detail = "`kubelet_version` is for a worker with a `kubernetes_version`.".to_owned();
+        return Err(attrs::invalid(Names::<KubeletVersionAttrs>::kubelet_version, detail));
+    }
+    let cluster = versions::wanted_version(config);
+    cluster.map_or(Ok(()), |cluster| kubelet_version::check(&pinned, &cluster))
 }
 
 /// Returns the request that refreshes an object, or `None` if a part of it is unknown.

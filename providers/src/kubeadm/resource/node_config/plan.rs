@@ -11,7 +11,7 @@ use time::{Duration, OffsetDateTime};
 use super::encryption::{self, KeyInstallation};
 use super::soak::{self, Emulations};
 use super::steps::{Procedure, Reconfiguration};
-use super::versions::{self, NodeVersions};
+use super::versions::{self, NodeVersions, WantedVersions};
 use super::{NodeAttrs, RENEW_ONLY, SCHEMA, installation, version_checks, waits};
 use crate::attrs;
 use crate::attrs::typed::Names;
@@ -25,6 +25,7 @@ use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::etcd_endpoints;
+use crate::kubeadm::spec::kubelet_version::pinned_version;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
@@ -182,6 +183,7 @@ impl NodeCase<'_> {
             emulations: &self.emulations,
             is_renewal_only: self.is_renewal_only,
             cluster_version: self.cluster_version(running),
+            newer_kubeadm: self.newer_kubeadm(),
             is_serving: !self.condition.is_unready,
             excused: self.condition.failing(),
             now: self.request.now,
@@ -268,8 +270,11 @@ impl NodeCase<'_> {
         let seen = self.request.prior.or(self.request.found);
         let Some(versions) = seen.and_then(NodeVersions::of) else { return Ok(()) };
         if !self.is_control_plane() {
-            let warning = version_checks::check_worker(&self.node.node_name, &versions, &wanted);
-            planned.warnings.extend(warning);
+            // A pool takes a kubelet that is ahead back.
+            if pinned_version(self.request.proposed).is_none() {
+                let name = &self.node.node_name;
+                planned.warnings.extend(version_checks::check_worker(name, &versions, &wanted));
+            }
             return Ok(());
         }
         let emulation = Emulation::declared(self.request.proposed);
@@ -283,7 +288,14 @@ impl NodeCase<'_> {
             return false;
         }
         let Some(versions) = self.request.prior.and_then(NodeVersions::of) else { return false };
-        self.declared_version().is_some_and(|wanted| versions.need_upgrade(&wanted))
+        WantedVersions::of(self.request.proposed)
+            .is_some_and(|wanted| versions.need_upgrade(&wanted))
+    }
+
+    /// Returns the cluster's version, if the node's kubelet stays behind that.
+    fn newer_kubeadm(&self) -> Option<String> {
+        let wanted = WantedVersions::of(self.request.proposed)?;
+        if wanted.is_held() { Some(wanted.kubernetes) } else { None }
     }
 
     /// Returns the declared version if the ConfigMaps have it, and the node does not yet.

@@ -130,6 +130,8 @@ pub(crate) struct Procedure<'a> {
     pub is_renewal_only: bool,
     /// The version that the ConfigMaps must keep, if an upgrade has not reached this node yet.
     pub cluster_version: Option<String>,
+    /// The release whose kubeadm a worker needs, if its pool has kept it out of an upgrade.
+    pub newer_kubeadm: Option<String>,
     /// True if the node's API server was ready when the plan was made.
     pub is_serving: bool,
     /// What was not known to work on the node when the plan was made.
@@ -191,6 +193,9 @@ impl Procedure<'_> {
         let mut steps = binaries::activate(host, self.work.installs.as_deref());
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
+            if let Some(release) = &self.newer_kubeadm {
+                steps.extend(binaries::activate_tools(host, release));
+            }
             let patch = &self.wanted.kubelet_patch;
             steps.extend(patch.replace(&self.recorded.kubelet_patch, host));
             let flag = patch.flag();

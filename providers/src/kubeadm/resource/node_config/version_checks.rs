@@ -39,8 +39,9 @@ pub(crate) fn check_worker(
         return None;
     }
     let detail = format!(
-        "{name} reports kubelet {kubelet}, but `kubernetes_version` is {wanted}. Quorate does not \
-         downgrade a kubelet, so it leaves that one as it is."
+        "{name} reports kubelet {kubelet}, but `kubernetes_version` is {wanted}. Quorate only \
+         downgrades the kubelets of a pool that has a `kubelet_version`, so it leaves that one as \
+         it is."
     );
     let help = "Reinstall the machine, or remove it from `workers`. If nobody has upgraded it, see \
                 docs/compromised-worker.md.";
@@ -109,8 +110,9 @@ pub(crate) fn check_skew<'k>(
         self::list(&unsupported)
     );
     let help = "First bring these nodes to the version of the control plane, or remove them. For \
-                the nodes in `workers`, set `kubernetes_version` to that version and apply. If \
-                you doubt what a kubelet reports, see docs/compromised-worker.md.";
+                the nodes in `workers`, set `kubernetes_version` to that version and apply. For a \
+                pool, raise its `kubelet_version`. If you doubt what a kubelet reports, see \
+                docs/compromised-worker.md.";
     Err(Diagnostic::error("Kubernetes version skew is not supported", detail).help(help))
 }
 

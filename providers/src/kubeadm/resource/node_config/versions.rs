@@ -12,6 +12,7 @@ use super::soak::starts_emulation;
 use crate::kube_formats::version::KubernetesVersion;
 use crate::kubeadm::observe::condition::NodeCondition;
 use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::kubelet_version::pinned_version;
 use crate::kubeadm::spec::version::{is_behind, release_of};
 
 /// The versions of a node, such as `1.34.3`. A part that is half upgraded has its old version.
@@ -99,10 +100,60 @@ impl NodeVersions {
         !self.emulating.is_empty() || self.committed_to.is_some()
     }
 
-    /// Returns true if anything has yet to reach the `wanted` version.
-    pub fn need_upgrade(&self, wanted: &str) -> bool {
-        let parts = [&self.components, &self.kubelet, &self.addons];
-        parts.into_iter().any(|version| is_behind(version.as_deref(), wanted))
+    /// Returns true if anything has yet to reach its `wanted` version.
+    pub fn need_upgrade(&self, wanted: &WantedVersions) -> bool {
+        let mut parts = [&self.components, &self.addons].into_iter();
+        parts.any(|version| is_behind(version.as_deref(), &wanted.kubernetes))
+            || self.kubelet_move(wanted).is_some()
+    }
+
+    /// Returns `None` if the kubelet stays as it is.
+    pub fn kubelet_move(&self, wanted: &WantedVersions) -> Option<KubeletMove> {
+        let current = self.kubelet.as_deref()?;
+        if is_behind(Some(current), wanted.kubelet()) {
+            return Some(KubeletMove::Forward);
+        }
+        // Only a pool takes a kubelet back. Any other one that is ahead gets a warning.
+        if wanted.pinned.is_some() && is_behind(Some(wanted.kubelet()), current) {
+            return Some(KubeletMove::Back);
+        }
+        // The worker was on its way to another release, which may have run, and which is no longer
+        // wanted.
+        let is_worker = self.components.is_none();
+        if is_worker && self.is_kubelet_unfinished && current == wanted.kubelet() {
+            return Some(KubeletMove::Back);
+        }
+        None
+    }
+}
+
+/// Where the version of a kubelet goes.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum KubeletMove {
+    Forward,
+    Back,
+}
+
+/// The versions that a `kubeadm_node` declares, without a `v`.
+pub(crate) struct WantedVersions {
+    pub kubernetes: String,
+    /// The `kubelet_version` of its pool.
+    pub pinned: Option<String>,
+}
+
+impl WantedVersions {
+    /// Returns `None` if the operator installs Kubernetes.
+    pub fn of(object: &Value) -> Option<WantedVersions> {
+        Some(WantedVersions { kubernetes: wanted_version(object)?, pinned: pinned_version(object) })
+    }
+
+    pub fn kubelet(&self) -> &str {
+        self.pinned.as_ref().unwrap_or(&self.kubernetes)
+    }
+
+    /// Returns true if the kubelet stays behind the cluster.
+    pub fn is_held(&self) -> bool {
+        self.kubelet() != self.kubernetes
     }
 }
 

@@ -42,6 +42,8 @@ pub(super) struct Pool {
     /// The value of its label `tier`.
     pub tier: String,
     pub max_pods: usize,
+    /// Its `kubelet_version`, as an index into [`RELEASES`].
+    pub release: Option<usize>,
 }
 
 impl Desired {
@@ -71,6 +73,10 @@ impl Desired {
 
     pub fn version(&self) -> &'static str {
         RELEASES[self.release]
+    }
+
+    pub fn kubelet_version(&self, node: &str) -> &'static str {
+        RELEASES[self.pool_of(node).and_then(|pool| pool.release).unwrap_or(self.release)]
     }
 
     /// Returns the release that the components run.
@@ -113,13 +119,15 @@ impl Desired {
             self.workers.iter().partition(|name| self.pool_of(name).is_some());
         let map = |names| format!("{{ for name in {names:?} : name => local.workers[name] }}");
         let mut inputs = format!("workers = {}", map(others));
-        if let Some(Pool { tier, max_pods }) = &self.pool {
+        if let Some(Pool { tier, max_pods, release }) = &self.pool {
+            let version = release.map_or("null".to_owned(), |it| format!("{:?}", RELEASES[it]));
             inputs += &format!(
                 "
                 pools = {{ odd = {{
                   workers               = {}
                   labels                = {{ tier = {tier:?} }}
                   kubelet_configuration = {{ maxPods = {max_pods} }}
+                  kubelet_version       = {version}
                 }} }}",
                 map(pooled)
             );

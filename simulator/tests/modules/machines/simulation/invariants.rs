@@ -160,7 +160,7 @@ impl Run {
     /// Returns the paths of files on a node, each with a text that it must contain.
     fn expected_files(&self, node: &str) -> Vec<(&'static str, String)> {
         let desired = &self.desired;
-        let mut files = vec![("/usr/local/bin/kubelet", desired.version().to_owned())];
+        let mut files = vec![("/usr/local/bin/kubelet", desired.kubelet_version(node).to_owned())];
         let max_pods = desired.pool_of(node).map(|pool| pool.max_pods).or(desired.max_pods);
         files.extend(max_pods.map(|count| (KUBELET_CONFIG, format!("maxPods: {count}\n"))));
         files.extend(desired.runtime.clone().map(|content| (RUNTIME_CONFIG, content)));
