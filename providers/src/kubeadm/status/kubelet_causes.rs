@@ -22,8 +22,11 @@ impl ReportedNode {
             return;
         }
         let mut needs = vec![Prevents::AnyStart.unless(RuntimeRuns)];
+        // After a failed join, the kubeconfig is missing because the kubelet exits, and not the
+        // other way around.
+        let has_failed_join = !self.is_set_up() && self.failure(NodePart::Kubelet).is_some();
         // What a kubelet needs in order to start says nothing about one that runs.
-        if !self.works(NodePart::Kubelet) {
+        if !self.works(NodePart::Kubelet) && !has_failed_join {
             needs.push(Prevents::AnyStart.unless(KubeletStarts(MANIFEST.to_owned())));
             needs.extend(startup::needs_of_unit(KUBELET, Prevents::AnyStart));
         }

@@ -73,6 +73,8 @@ struct Observer {
     caller: Caller,
     purpose: Purpose,
     is_node: bool,
+    /// True if its kubelet has ever got a client certificate.
+    has_bootstrapped: bool,
     is_control_plane: bool,
     hostname: String,
     node_name: String,
@@ -97,7 +99,9 @@ pub(crate) async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHea
     )?;
     if !observer.is_node {
         let api_server = observer.api_server().await?;
-        return Ok(NodeHealth { api_server, ..NodeHealth::default() });
+        let kubelet = observer.kubelet_of_failed_join().await?;
+        let parts = kubelet.into_iter().map(|verdict| (NodePart::Kubelet, verdict)).collect();
+        return Ok(NodeHealth { api_server, parts, ..NodeHealth::default() });
     }
     let (api_server, endpoint, kubelet, has_cni_config) = tokio::try_join!(
         observer.api_server(),
@@ -173,6 +177,7 @@ impl Observer {
             caller,
             purpose,
             is_node: kubelet_conf.is_some(),
+            has_bootstrapped: matches!(certificate, Reply::Value(_)),
             is_control_plane,
             node_name: node_name.unwrap_or_else(|| hostname.clone()),
             hostname,
@@ -278,6 +283,16 @@ impl Observer {
             evidence::explain(&mut verdict, &runs);
         }
         Ok(verdict)
+    }
+
+    /// Returns the verdict on a kubelet that kubeadm has configured, and that exits before it gets
+    /// its kubeconfig. kubeadm only guesses at the cause, and the kubelet has logged it.
+    async fn kubelet_of_failed_join(&self) -> Result<Option<PartVerdict>, WorldError> {
+        let has_failed_join = !self.kubelet_settings.is_empty() && !self.has_bootstrapped;
+        if self.purpose != Purpose::Cluster || !has_failed_join {
+            return Ok(None);
+        }
+        Ok(Some(self.kubelet().await?).filter(|verdict| verdict.readiness.failure().is_some()))
     }
 
     async fn add_node(&self, health: &mut NodeHealth) -> Result<(), WorldError> {
