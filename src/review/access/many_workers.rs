@@ -28,8 +28,10 @@ pub struct Machine {
 pub fn network_of(host: &Value) -> Option<String> {
     let address = text(host, "address")?;
     let network = match address.parse() {
-        Ok(IpAddr::V4(ip)) => format!("{}/24", Ipv4Addr::from_bits(ip.to_bits() & u32::MAX << 8)),
-        Ok(IpAddr::V6(ip)) => format!("{}/64", Ipv6Addr::from_bits(ip.to_bits() & u128::MAX << 64)),
+        Ok(IpAddr::V4(ip)) => format!("{}/24", Ipv4Addr::from_bits(ip.to_bits() & (u32::MAX << 8))),
+        Ok(IpAddr::V6(ip)) => {
+            format!("{}/64", Ipv6Addr::from_bits(ip.to_bits() & (u128::MAX << 64)))
+        }
         Err(_) => address.split_once('.').map_or("*".to_owned(), |(_, zone)| format!("*.{zone}")),
     };
     let connection = connection(host)?;
