@@ -362,6 +362,7 @@ impl Review<'_> {
             (ResourceType::HostPackage, "names") if comparison.is_generated => {
                 setting.elements().is_some_and(|names| names.added == ["nftables"])
             }
+            (ResourceType::ContainerRuntime, "registries") => true,
             // A new minor version of containerd can migrate its database.
             (ResourceType::ContainerRuntime, _) if setting.key == "version" => {
                 let [old, new] = [setting.old_text(), setting.new_text()]

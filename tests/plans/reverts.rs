@@ -162,6 +162,15 @@ async fn settings_of_kubernetes_its_runtime_and_a_soak_period() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn registries() {
+    let mirror = r#"registries = { "docker.io" = { mirrors = ["https://a.example"] } }
+        runc_version "#;
+    let declared = ("runc_version ", mirror);
+    assert_reverts(&[], &[&[declared]]).await;
+    assert_reverts(&[declared], &[&[("a.example", "b.example")]]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn firewall_for_vxlan() {
     let (on, off) = ("vxlan_firewall     = true", "vxlan_firewall     = false");
     assert_reverts(&[], &[&[(on, off)]]).await;

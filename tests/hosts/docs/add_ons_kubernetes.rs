@@ -94,7 +94,7 @@ fn pods_start_from_private_registries(cluster: &mut SharedCluster) {
     declare_registries(cluster, "mistyped");
     let failed = cluster.reader.run_expecting(APPLY, 3);
     println!("{failed}");
-    assert_contains(&failed, "401 Unauthorized");
+    assert_contains(&failed, "but not with the new ones");
     declare_registries(cluster, "hunter2");
     cluster.reader.run("quorate plan -detailed-exitcode && ! grep -r hunter2 quorate.state.json*");
     assert_eq!(runtime_processes(), processes);
