@@ -9,7 +9,9 @@ use crate::kube_formats::taint::TaintChange;
 
 /// The label of a control plane node.
 pub(crate) const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
-const NO_LOAD_BALANCERS_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+/// The label for which MetalLB and the load balancers of clouds skip a node.
+pub(crate) const NO_LOAD_BALANCERS_LABEL: &str =
+    "node.kubernetes.io/exclude-from-external-load-balancers";
 /// Before 1.34, `kubeadm upgrade` fails without it.
 const CRI_SOCKET_ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 

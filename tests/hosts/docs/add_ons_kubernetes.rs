@@ -175,11 +175,20 @@ fn status_names_a_node_without_a_pod_network(cluster: &mut SharedCluster) {
     until_pods_work(cluster);
 }
 
+fn nodes_take_traffic_and_keep_a_share(_: &mut SharedCluster) {
+    let excluded = "get nodes -o name -l node.kubernetes.io/exclude-from-external-load-balancers";
+    assert_eq!(judge::kubectl(excluded).trim(), "");
+    // A whole number of CPUs would have no unit.
+    let cpu = judge::kubectl("get node cp0 -o jsonpath={.status.allocatable.cpu}");
+    assert!(cpu.trim().ends_with("650m"), "{cpu}");
+}
+
 fn deleted_node_gets_its_pod_network_back(cluster: &mut SharedCluster) {
     judge::kubectl("delete node cp2");
     println!("{}", cluster.reader.run(APPLY));
     assert!(!pod_findings(cluster).contains("Pod network is"));
     until_pods_work(cluster);
+    nodes_take_traffic_and_keep_a_share(cluster);
 }
 
 #[test]
@@ -188,6 +197,7 @@ fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
     SharedCluster::run_rows(
         &Layout::readme(),
         &[
+            ("nodes", nodes_take_traffic_and_keep_a_share),
             ("registries", pods_start_from_private_registries),
             ("pod network", status_names_a_node_without_a_pod_network),
             ("dns", status_names_a_missing_dns),

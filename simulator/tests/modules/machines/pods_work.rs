@@ -199,3 +199,22 @@ async fn node_that_registers_again_gets_its_pod_network_back_or_the_apply_fails(
     // The failure holds up no later run.
     cluster.apply(&hcl).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn node_that_takes_pods_also_takes_the_traffic_of_load_balancers() {
+    const LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
+    let open = config(&["cp0", "cp1", "cp2"]);
+    let removal = format!("remove {LABEL}");
+    let steps = Cluster::empty().bench.plan(&open).await.steps;
+    assert_eq!(steps.iter().filter(|step| step.contains(&removal)).count(), 3, "{steps:#?}");
+
+    let cluster = Cluster::with_add_ons().await;
+    let is_excluded = || cluster.labels("cp2").get(LABEL).is_some();
+    cluster.apply(&open.replace("taints = []", "taints = null")).await.unwrap();
+    assert!(is_excluded());
+    cluster.apply(&open).await.unwrap();
+    assert!(!is_excluded());
+    cluster.simulation.kubernetes(|api| api.delete_node("cp2"));
+    cluster.apply(&open).await.unwrap();
+    assert!(!is_excluded());
+}

@@ -41,7 +41,7 @@ async fn taints_converge_without_a_restart_unless_they_evict() {
     let cluster = Cluster::running().await;
     let taints = |name: &str| cluster.simulation.workload(|workload| workload.taints[name].clone());
     let hcl = registered(r#"nodes = { taints = [] }, worker0 = { taints = ["a:NoSchedule"] }"#);
-    assert_eq!(cluster.bench.apply(&hcl).await.steps.len(), 6);
+    assert_eq!(cluster.bench.apply(&hcl).await.steps.len(), 8);
     assert_eq!(taints("cp1"), json!([]));
     assert_eq!(taints("worker0")[0]["key"], "a");
     assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);

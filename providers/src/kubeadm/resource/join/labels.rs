@@ -13,7 +13,7 @@ use super::registered::Registered;
 use super::reregistration;
 use crate::attrs::typed::record;
 use crate::kube_formats::label::{self, LabelChange};
-use crate::kube_formats::node_marks::NodeMarks;
+use crate::kube_formats::node_marks::{NO_LOAD_BALANCERS_LABEL, NodeMarks};
 use crate::kube_formats::taint::{Taint, TaintChange};
 use crate::kubeadm::api::drain::NodeEdit;
 use crate::kubeadm::api::request;
@@ -58,10 +58,39 @@ impl Registered<'_> {
         LabelChange::replacing(&self.recorded.all_labels(), &self.wanted.all_labels())
     }
 
+    /// Returns true for a control plane node that lacks kubeadm's taint, and so takes pods.
+    pub fn is_open(&self, registration: &Registration) -> bool {
+        self.node.is_control_plane
+            && !self.taints(registration).contains(&Taint::of_control_plane())
+    }
+
+    /// Adds to a `change` what makes kubeadm's label against load balancers follow its taint. If
+    /// all nodes had the label, no Service would get any traffic. `before` has the previous taints.
+    pub fn follow_taint(
+        &self,
+        mut change: LabelChange,
+        before: &Registration,
+        after: &Registration,
+    ) -> LabelChange {
+        let key = NO_LOAD_BALANCERS_LABEL.to_owned();
+        if change.set.contains_key(&key) {
+            return change;
+        }
+        match (self.is_open(before), self.is_open(after)) {
+            (false, true) => change.removed.push(key),
+            (true, false) if self.node.is_control_plane => {
+                change.set.insert(key, String::new());
+            }
+            _ => {}
+        }
+        change
+    }
+
     /// Returns the step that makes the [`Registered::label_change`], and lets the node take pods.
-    pub fn set_labels(&self, via: &Host) -> Step {
+    /// `before` has the taints with which the Node object got kubeadm's labels.
+    pub fn set_labels(&self, via: &Host, before: &Registration) -> Step {
         let name = &self.node.name;
-        let labels = self.label_change();
+        let labels = self.follow_taint(self.label_change(), before, &self.wanted);
         let what = if labels.is_empty() {
             format!("remove the taint {} of {name}", Taint::until_labeled())
         } else {
@@ -89,9 +118,10 @@ impl Registered<'_> {
     /// Returns the steps after `kubeadm init` or `kubeadm join`. kubeadm may end before the kubelet
     /// has registered.
     pub fn label_after_setup(&self, via: &Host) -> Vec<Step> {
-        if self.label_change().is_empty() {
+        if self.label_change().is_empty() && !self.is_open(&self.wanted) {
             return Vec::new();
         }
-        vec![reregistration::until_registered(&self.node), self.set_labels(via)]
+        let labeled = self.set_labels(via, &Registration::DEFAULT);
+        vec![reregistration::until_registered(&self.node), labeled]
     }
 }

@@ -93,7 +93,8 @@ impl Registered<'_> {
         planned: &mut Planned,
     ) -> Result<(), Refusal> {
         let name = &self.node.name;
-        let is_changed = self.recorded.all_labels() != self.wanted.all_labels();
+        let is_changed = self.recorded.all_labels() != self.wanted.all_labels()
+            || self.is_open(&self.recorded) != self.is_open(&self.wanted);
         if !is_changed && drift.is_none() {
             return Ok(());
         }
@@ -113,7 +114,7 @@ impl Registered<'_> {
         if !is_changed {
             planned.notes.extend(drift.map(|drift| drift.describe(name)));
         }
-        planned.steps.push(self.set_labels(via));
+        planned.steps.push(self.set_labels(via, &self.recorded));
         Ok(())
     }
 

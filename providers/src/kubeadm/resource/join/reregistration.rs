@@ -25,7 +25,7 @@ use crate::kubeadm::commands::node::{self, runs};
 use crate::kubeadm::observe::startup::{self, NodeStop};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONF};
-use crate::kubeadm::spec::registration::KubeletFlags;
+use crate::kubeadm::spec::registration::{KubeletFlags, Registration};
 use crate::kubeadm::turn::restart;
 
 const LIMIT: Duration = Duration::from_secs(120);
@@ -80,9 +80,10 @@ impl Registered<'_> {
 
     fn marks(&self) -> NodeMarks {
         let flags = self.found.as_ref();
+        let labels = LabelChange::replacing(&Labels::new(), &self.recorded.all_labels());
         NodeMarks {
             is_control_plane: self.node.is_control_plane,
-            labels: LabelChange::replacing(&Labels::new(), &self.recorded.all_labels()),
+            labels: self.follow_taint(labels, &Registration::DEFAULT, &self.recorded),
             // No other is removed, because a compromised worker can ask for this repair.
             taints: TaintChange::between(&[Taint::until_labeled()], &self.taints(&self.recorded)),
             cri_socket: flags.and_then(|flags| flags.get("container-runtime-endpoint").cloned()),
