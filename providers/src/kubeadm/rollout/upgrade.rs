@@ -149,7 +149,7 @@ impl<'a> RolloutPlanner<'a> {
         nodes.sort_by_key(|node| node.precedence(rollout));
 
         for node in &nodes {
-            // A worker that cannot get the images stops an upgrade that has not begun, and no other.
+            // A worker that cannot get the images stops only an upgrade that has not begun.
             let is_staged_now =
                 node.has_old_components() || (!node.machine.is_control_plane && !state.has_begun());
             if is_staged_now && let Some(job) = node.job {
