@@ -272,7 +272,7 @@ impl Resource for KubeadmExternalEtcd {
                 planned.steps.extend(restart::steps(&node.host, &hosts, &servers, &mark));
                 etcd_servers.insert(name.clone(), servers);
                 restarts = true;
-            } else if case.is_switched_by_its_node(name, node) {
+            } else if case.has_new_endpoints() && case.is_switched_by_its_node(name, node) {
                 etcd_servers.insert(name.clone(), servers);
                 has_waiting_server = true;
             }
@@ -285,8 +285,7 @@ impl Resource for KubeadmExternalEtcd {
 
         // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old
         // endpoints back with the next join or upgrade.
-        let has_new_endpoints = has_waiting_server && case.has_new_endpoints();
-        let updates_config_map = restarts || has_new_endpoints || case.config_map_may_be_outdated();
+        let updates_config_map = restarts || has_waiting_server || case.config_map_may_be_outdated();
         if updates_config_map && let Some(host) = hosts.last() {
             check_access(&case.denied)?;
             // It may have lost its connection to a member that has just left.
