@@ -34,4 +34,4 @@ once quorate plan -detailed-exitcode
 guide=$(timed tests/lab/guide-upgrade)
 echo "the guide: $guide"
 sed -nE '/^[0-9.]+ s  /s/^/  /p' "$work/run.log"
-awk "BEGIN { printf \"ratio:     %.2f (goal: 1.25)\n\", ${ours%% *} / ${guide%% *} }"
+awk "BEGIN { printf \"ratio:     %.2f (goal: 1)\n\", ${ours%% *} / ${guide%% *} }"
