@@ -6,7 +6,8 @@ Usage: benches/workers.py [--sizes 100,1000] [--cases empty,create,kubelet,upgra
 Set QUORATE to use that binary instead of a release build. Needs faketime, and no lab.
 
 Copies a worker of state-examples/0.1.0-remote, and makes offline plans of the larger cluster. The
-case `simulated` runs `status` and a plan that reads every host in the simulator, which Cargo builds.
+case `simulated` runs `status`, a plan that reads every host, and an upgrade with a `max_unavailable`
+of 25% in the simulator, which Cargo builds.
 Reports the lowest CPU time (user plus system) and peak memory of the runs. Fails if a cost grows more than
 1.2 times as fast as the number of workers; see docs/internals/benchmarks.md.
 """
@@ -127,6 +128,8 @@ def measure_simulated(size: int) -> dict[str, Cost]:
     lines = re.findall(r"^cost of (\w+): (\S+) s (\d+) kB$", output, re.MULTILINE)
     if not lines:
         sys.exit(f"The simulator printed no costs:\n{output}")
+    for rounds in re.findall(r"^rounds of the workers: (.*)$", output, re.MULTILINE):
+        print(f"simulated upgrade of {size} workers, in rounds of {rounds}")
     return {name: Cost(float(seconds), int(kibibytes) / 1024) for name, seconds, kibibytes in lines}
 
 

@@ -1,5 +1,5 @@
 //! Restarts the members of a cluster, or reboots their hosts and the Kubernetes nodes that use it,
-//! one machine at a time. The CLI and the simulator share this sequence.
+//! one machine or one batch of workers at a time. The CLI and the simulator share this sequence.
 //!
 //! Before a member stops, the state records its *incarnation*: the boot ID of its host, or the ID
 //! of its process. Another incarnation proves the restart, also to a run that resumes this one.
@@ -10,6 +10,7 @@ mod machines;
 mod plan;
 mod planner;
 mod preflight;
+mod round;
 mod safety;
 mod startup;
 mod turn;
@@ -23,10 +24,7 @@ use quorate_engine::diag::{Diagnostic, ErrorKind};
 use quorate_engine::provider::Registry;
 use quorate_engine::provider::machines::Disruption;
 use quorate_engine::value::Text;
-use quorate_engine::world::{FailureEffect, Host, Step, WorldError};
-use quorate_transport::error;
-
-use turn::Method;
+use quorate_engine::world::{Host, WorldError};
 
 pub use plan::{Plan, plan};
 pub use turn::{BOOT_ID, BOOT_TARGET, RestartTurn};
@@ -110,91 +108,52 @@ impl Plan {
         check_unchanged(&self.assumed, probe).await.map_err(|stale| *stale)?;
         runner.operation = self.key.clone();
         runner.test_hosts(&self.test_pods, &mut report).await?;
-        while let Some(turn) = self.turns.first().cloned() {
-            let result = self.take_turn(&turn, &mut runner, &mut report).await;
-            result.map_err(|halt| self.stopped_at(&turn, halt))?;
-            self.turns.remove(0);
+        while !self.turns.is_empty() {
+            self.run_next_round(&mut runner, &mut report).await?;
         }
         runner.in_order(&self.health_check, Stop::Finish, report).await?;
         Ok(runner.save(None)?)
     }
 
-    async fn take_turn(
+    /// Lets all turns of a round end, even if one fails. Those that fail remain in the plan.
+    async fn run_next_round(
         &mut self,
-        turn: &RestartTurn,
         runner: &mut StepRunner<'_>,
-        mut report: impl FnMut(Progress<'_>),
+        report: impl FnMut(Progress<'_>),
     ) -> Result<(), Halt> {
-        runner.in_order(&turn.prepare, Stop::Finish, &mut report).await?;
-        // A drain that fails uncordons the node itself.
-        if let Some(drain) = &turn.drain {
-            runner.in_order(std::slice::from_ref(drain), Stop::Finish, &mut report).await?;
-        }
-        if let Err(halt) = self.last_checks(turn, runner, &mut report).await {
-            // The machine has not stopped, so its node takes pods again if it still works.
-            if turn.is_cordoned
-                && runner.in_order(&turn.release, Stop::Abort, report).await.is_err()
-            {
-                return Err(still_cordoned(turn, halt));
+        let mut rounds = self.turns.chunk_by(|first, next| first.round == next.round);
+        let turns = rounds.next().unwrap_or_default();
+        let results = round::run(turns, &self.request, &mut self.record, runner, report).await;
+        let later = self.turns.split_off(results.len());
+        let mut failures = Vec::new();
+        for (turn, result) in std::mem::take(&mut self.turns).into_iter().zip(results) {
+            if let Err(halt) = result {
+                failures.push(halt);
+                self.turns.push(turn);
             }
-            return Err(halt);
         }
-        if let Some(method) = &turn.method {
-            let result = self.restart(turn, method, runner, &mut report).await;
-            result.map_err(|halt| still_cordoned(turn, halt))?;
-        }
-        let result = runner.in_order(&turn.after_restart(), Stop::Finish, &mut report).await;
-        result.map_err(|halt| still_cordoned(turn, halt))?;
-        self.record.finished.insert(turn.name.clone());
-        runner.save(Some(self.record.clone()))?;
-        if let Some(wait) = &turn.await_pinned {
-            runner.in_order(std::slice::from_ref(wait), Stop::Finish, report).await?;
-        }
-        Ok(())
+        let failure = self.describe_failures(failures);
+        self.turns.extend(later);
+        failure.map_or(Ok(()), Err)
     }
 
-    async fn last_checks(
-        &self,
-        turn: &RestartTurn,
-        runner: &mut StepRunner<'_>,
-        report: impl FnMut(Progress<'_>),
-    ) -> Result<(), Halt> {
-        if !turn.last_steps.is_empty() {
-            runner.in_order(&turn.last_steps, Stop::Finish, report).await?;
-        }
-        startup::check_again(runner.world, turn, &self.request).await.map_err(Halt::World)
-    }
-
-    /// Ends the incarnation of a machine or its member, and waits for the next one.
-    async fn restart(
-        &mut self,
-        turn: &RestartTurn,
-        method: &Method,
-        runner: &mut StepRunner<'_>,
-        report: impl FnMut(Progress<'_>),
-    ) -> Result<(), Halt> {
-        // An incarnation from the plan could have ended since, which would pass for the restart.
-        let previous = method.incarnation(runner.world, &turn.host).await;
-        let previous = previous.and_then(|found| found.ok_or_else(|| exited(turn)));
-        let previous = previous.map_err(Halt::World)?;
-        self.record.previous.insert(turn.name.clone(), previous.clone());
-        runner.save(Some(self.record.clone()))?;
-        let steps = method.steps(&turn.host, &previous);
-        match method {
-            Method::Reboot(_) => reboot(turn, steps, &previous, runner, report).await,
-            Method::Process { .. } => runner.in_order(&steps, Stop::Finish, report).await,
-        }
-    }
-
-    /// Adds the machine and the next step to the error of a turn.
-    fn stopped_at(&self, RestartTurn { name, host, .. }: &RestartTurn, halt: Halt) -> Halt {
-        let error = match halt {
+    /// Returns one error for the failures of the remaining turns, with the machine and the next
+    /// step.
+    fn describe_failures(&self, failures: Vec<Halt>) -> Option<Halt> {
+        let mut failures = self.turns.iter().zip(failures);
+        let (RestartTurn { name, host, .. }, first) = failures.next()?;
+        let error = match first {
             Halt::World(error) if error.kind != Some(ErrorKind::InconsistentData) => error,
-            other => return other,
+            other => return Some(other),
         };
-        let detail = format!(
-            "{}\nThe rolling {} stopped at {name}. The machines after it were not changed.",
-            error.detail,
+        let mut detail = error.detail.clone();
+        for (turn, halt) in failures {
+            if let Halt::World(other) = halt {
+                detail += &format!("\n{} has failed too: {}", turn.name, other.detail);
+            }
+        }
+        detail += &format!(
+            "\nThe rolling {} stopped at {name}. No further machine was changed.",
             self.request.command()
         );
         let resume = help!(
@@ -203,48 +162,6 @@ impl Plan {
             Quorate::Status
         );
         let help = Help::join(error.help.clone().into_iter().chain([resume]), "\n");
-        Halt::World(WorldError { detail, help: Some(help), ..error })
+        Some(Halt::World(WorldError { detail, help: Some(help), ..error }))
     }
-}
-
-/// Adds to an error that the node of a turn was not uncordoned.
-fn still_cordoned(turn: &RestartTurn, mut halt: Halt) -> Halt {
-    if turn.is_cordoned
-        && let Halt::World(error) = &mut halt
-    {
-        error.detail += "\nThe node stays cordoned until a run finds that it works.";
-    }
-    halt
-}
-
-/// Sends the reboot command, and waits until the host no longer has the `previous` boot ID.
-async fn reboot(
-    turn: &RestartTurn,
-    [command, mut proof]: [Step; 2],
-    previous: &Text,
-    runner: &mut StepRunner<'_>,
-    mut report: impl FnMut(Progress<'_>),
-) -> Result<(), Halt> {
-    match runner.in_order(&[command], Stop::Finish, &mut report).await {
-        // A reboot may close the connection before the result arrives. So does a failure of SSH,
-        // after which the host may never reboot. The command is not sent again, because the quorum
-        // check is old by then. The run stops, and the next one repeats that check.
-        Err(Halt::World(error)) if error.effect == FailureEffect::Unknown => {
-            turn::require_shutdown(&turn.host, &mut proof);
-        }
-        result => result?,
-    }
-    let error = match runner.in_order(&[proof], Stop::Finish, report).await {
-        Err(Halt::World(error)) => error,
-        result => return result,
-    };
-    let summary = match turn::boot_id(runner.world, &turn.host).await {
-        Some(boot_id) if boot_id == *previous => "Host did not reboot",
-        _ => "Host did not come back",
-    };
-    Err(Halt::World(WorldError { summary, ..error }))
-}
-
-fn exited(turn: &RestartTurn) -> WorldError {
-    error::world("Member is down", format!("{} has exited.", turn.name), "")
 }

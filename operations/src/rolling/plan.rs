@@ -17,6 +17,7 @@ use quorate_providers::etcd::plan::membership::{compare_data, endpoints_from, un
 use quorate_providers::etcd::plan::recorded_restart::ListedObject;
 use quorate_providers::etcd::{KnownMember, ManagedCluster};
 use quorate_providers::etcd_api::membership::Change;
+use quorate_providers::kubeadm::rollout::batches::Pools;
 use quorate_providers::kubeadm::status::{Kubernetes, api_servers};
 
 use super::machines::{Inventory, Machine};
@@ -133,8 +134,11 @@ pub async fn plan(
     };
     let rollout = sort(&mut machines, &planner)?;
     let mut turns = Vec::new();
-    for machine in &machines {
-        turns.push(planner.turn(look, machine).await?);
+    let pools = Pools::stored(&|kinds| state.objects_of(kinds, registry));
+    for (round, batch) in batches(&machines, &planner, &pools).into_iter().enumerate() {
+        for machine in batch {
+            turns.push(RestartTurn { round, ..planner.turn(look, machine).await? });
+        }
     }
     if let Some(violation) =
         safety::violation((state, registry), &clusters, planner.kubernetes, &turns, now)
@@ -169,6 +173,19 @@ fn sort(machines: &mut [Machine<'_>], planner: &Planner<'_>) -> Result<Rollout, 
         machines.iter().position(|machine| machine.name == *name)
     });
     Ok(rollout)
+}
+
+/// Divides the sorted machines into rounds. Only those that have the same place in the order share
+/// one.
+fn batches<'m, 'a>(
+    machines: &'m [Machine<'a>],
+    planner: &Planner<'_>,
+    pools: &Pools,
+) -> Vec<Vec<&'m Machine<'a>>> {
+    let place =
+        |machine: &Machine<'_>| (Stage::of(machine, planner.record), planner.precedence(machine));
+    let groups = machines.chunk_by(|first, next| place(first) == place(next));
+    groups.flat_map(|alike| pools.batches(alike.iter().collect(), |it| &it.host)).collect()
 }
 
 /// Returns the waits for all serving members but the last, which its turn has just verified.

@@ -46,7 +46,10 @@ pub(super) fn violation(
         is_part_of_restore: false,
         objects: objects.collect(),
         clusters: clusters.iter().cloned().map(Arc::new).collect(),
-        precedes: &|first, then| matches!((first, then), (Job::Object(a), Job::Object(b)) if a < b),
+        precedes: &|earlier, later| match (earlier, later) {
+            (Job::Object(earlier), Job::Object(later)) => turns[earlier].round < turns[later].round,
+            _ => false,
+        },
         is_lost: &|_| false,
         disruptions: &disruptions,
         survey: Some(&survey),

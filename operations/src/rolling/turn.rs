@@ -36,6 +36,8 @@ pub struct RestartTurn {
     pub name: Text,
     /// The machine.
     pub host: Host,
+    /// The position of its round. The turns of one round run at the same time.
+    pub round: usize,
     /// What the turn does to the machine's node, if anything.
     pub disruption: Option<Disruption>,
     /// The members that stop. In a reboot, they include those of other clusters.
@@ -66,6 +68,7 @@ impl RestartTurn {
         RestartTurn {
             name,
             host,
+            round: 0,
             disruption: None,
             restarts: BTreeMap::new(),
             objects: Vec::new(),

@@ -107,8 +107,10 @@ impl Timeline {
         let disruptions: Vec<Disruption> = plan.disruptions().cloned().collect();
         let mut walk = Walk::new(&disruptions, Some(&plan.rollout.before));
         walk.names_etcd = !disruptions.is_empty();
+        let mut previous_round = None;
         for turn in plan.turns.iter().filter(|turn| !turn.is_done()) {
-            let mut step = TimelineStep::default();
+            let may_overlap = previous_round.replace(turn.round) == Some(turn.round);
+            let mut step = TimelineStep { may_overlap, ..TimelineStep::default() };
             let mut stages = plan.rollout.stages.iter();
             if let Some(stage) = stages.position(|stage| stage.change.member == turn.name) {
                 walk.change_member(&mut step, &plan.rollout, stage);

@@ -9,7 +9,7 @@ use quorate_transport::fake::HostFault;
 use tokio::sync::OnceCell;
 
 use super::upgrades::{NEW, OLD, at};
-use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails};
+use super::{CONTAINERD, Cluster, MACHINES, NONE, assert_fails, reboot};
 use crate::Bench;
 use crate::cluster::{healthy_host, simulated};
 use crate::fixture::Fixture;
@@ -74,6 +74,10 @@ impl Cluster {
         let report = self.simulation.end_node_watch();
         assert_eq!(report.violations, NONE);
         report.most_disrupted
+    }
+
+    fn reboots_of_workers(&self) -> [u32; 6] {
+        WORKERS.map(|name| self.host(name).world().reboots)
     }
 
     fn have_runtime(&self, content: &str) -> [bool; 6] {
@@ -153,4 +157,28 @@ async fn worker_that_is_off_does_not_count_against_the_limit() {
     let planned = cluster.bench.apply(&with_runtime("new")).await;
     assert_eq!(planned.rounds, [1, 1, 1, 3, 1]);
     assert_eq!(cluster.have_runtime("new"), [false, true, true, true, true, true]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_takes_the_same_batches() {
+    let cluster = Cluster::with_six_workers().await;
+    let plan = cluster.plan(reboot(&[])).await.unwrap();
+    let rounds = plan.turns.chunk_by(|first, next| first.round == next.round);
+    assert_eq!(Vec::from_iter(rounds.map(<[_]>::len)), [1, 1, 1, 1, 3, 2]);
+    cluster.roll(reboot(&[])).await.unwrap();
+    assert_eq!(cluster.most_disrupted(), 3);
+    assert_eq!(cluster.reboots_of_workers(), [1; 6]);
+    cluster.assert_undisturbed();
+}
+
+#[tokio::test(start_paused = true)]
+async fn failed_reboot_lets_its_batch_finish_and_is_resumed() {
+    let cluster = Cluster::with_six_workers().await;
+    cluster.host("worker2").world().missing_executables.insert("env".to_owned());
+    assert_fails(cluster.roll(reboot(&WORKERS)).await, &["stopped at worker2"]);
+    assert_eq!(cluster.reboots_of_workers(), [1, 1, 0, 1, 0, 0]);
+    cluster.assert_undisturbed();
+    cluster.host("worker2").world().missing_executables.clear();
+    cluster.roll(reboot(&WORKERS)).await.unwrap();
+    assert_eq!(cluster.reboots_of_workers(), [1; 6]);
 }

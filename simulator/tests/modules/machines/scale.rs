@@ -1,12 +1,11 @@
-//! The part of `benches/workers.py` that needs hosts: `status`, and a plan that reads every host.
+//! The part of `benches/workers.py` that needs hosts: `status`, a plan that reads every host, and
+//! an upgrade.
 
 use std::fs;
 
-use quorate_simulator::fake_hosts;
-
-use super::{CONTAINERD, MACHINES, without};
-use crate::Bench;
-use crate::cluster::{healthy_host, simulated};
+use super::Cluster;
+use super::batches::with_pool;
+use super::upgrades::{NEW, OLD};
 use crate::nodes::status;
 
 /// The kernel counts CPU time in these units (`USER_HZ` in proc(5)).
@@ -24,14 +23,14 @@ fn cpu_time() -> f64 {
 }
 
 /// Prints the CPU seconds of one run, and the peak memory in KiB. Both include the simulated hosts.
-async fn measure(name: &str, run: impl AsyncFn()) {
+async fn measure(name: &str, runs: u32, run: impl AsyncFn()) {
     // This resets the peak, which the creation of the cluster has set.
     fs::write("/proc/self/clear_refs", "5").unwrap();
     let before = cpu_time();
-    for _ in 0..RUNS {
+    for _ in 0..runs {
         run().await;
     }
-    let seconds = (cpu_time() - before) / f64::from(RUNS);
+    let seconds = (cpu_time() - before) / f64::from(runs);
     let process = fs::read_to_string("/proc/self/status").unwrap();
     let peak = process.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     println!("\ncost of {name}: {seconds} s {}", peak.trim());
@@ -39,27 +38,26 @@ async fn measure(name: &str, run: impl AsyncFn()) {
 
 #[tokio::test(start_paused = true)]
 #[ignore = "a benchmark, which benches/workers.py runs"]
-async fn cost_of_reading_many_workers() {
+async fn cost_of_many_workers() {
     let count: usize = std::env::var("QUORATE_WORKERS").map_or(3, |count| count.parse().unwrap());
-    let (fakes, _simulation) = simulated();
-    let mut names: Vec<String> = MACHINES[..3].iter().map(|name| (*name).to_owned()).collect();
-    let mut entries = Vec::new();
-    for number in 0..count {
-        names.push(format!("worker{number}"));
-        entries.push(format!("worker{number} = \"10.1.{}.{}\"", number / 250, number % 250 + 1));
-    }
-    for name in &names {
-        healthy_host(&fakes, name).unit(CONTAINERD, "active", "enabled", &[]);
-    }
-    let hcl = without(&["worker1"]).replace(r#"worker0 = "10.0.1.3""#, &entries.join(", "));
-    let bench = Bench::with(fake_hosts(fakes));
-    bench.apply(&hcl).await;
+    let names = Vec::from_iter((0..count).map(|number| format!("worker{number}")));
+    let names = Vec::from_iter(names.iter().map(String::as_str));
+    let [old, new] = [OLD, NEW].map(|version| with_pool(version, &names, "25%"));
+    let mut cluster = Cluster::with_workers(&names, &old).await;
+    cluster.bench.parallelism = count;
+    let bench = &cluster.bench;
 
-    measure("status", async || {
-        let report = status(&bench).await;
+    measure("status", RUNS, async || {
+        let report = status(bench).await;
         let reporting = report.kubernetes[0].nodes.iter().filter(|node| node.is_set_up());
         assert_eq!(reporting.count(), count + 2);
     })
     .await;
-    measure("plan", async || assert!(bench.plan(&hcl).await.changes.is_empty())).await;
+    measure("plan", RUNS, async || assert!(bench.plan(&old).await.changes.is_empty())).await;
+    measure("upgrade", 1, async || {
+        // Each of the two control plane nodes has two turns.
+        println!("\nrounds of the workers: {:?}", &bench.apply(&new).await.rounds[4..]);
+    })
+    .await;
+    cluster.assert_at(NEW, &names);
 }

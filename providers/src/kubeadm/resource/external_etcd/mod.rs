@@ -285,7 +285,8 @@ impl Resource for KubeadmExternalEtcd {
 
         // kubeadm writes manifests from its ConfigMap, so an outdated one would bring the old
         // endpoints back with the next join or upgrade.
-        let updates_config_map = restarts || has_waiting_server || case.config_map_may_be_outdated();
+        let updates_config_map =
+            restarts || has_waiting_server || case.config_map_may_be_outdated();
         if updates_config_map && let Some(host) = hosts.last() {
             check_access(&case.denied)?;
             // It may have lost its connection to a member that has just left.

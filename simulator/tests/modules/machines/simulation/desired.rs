@@ -27,7 +27,7 @@ pub(super) struct Desired {
     /// The value of the API servers' `--v`.
     pub verbosity: Option<String>,
     pub max_pods: Option<usize>,
-    /// The pool of the workers with an odd number. Without it, they are in `workers` too.
+    /// The pool of all workers but worker0. Without it, they are in `workers` too.
     pub pool: Option<Pool>,
     pub encryption_keys: Vec<String>,
     /// The content of containerd's configuration.
@@ -44,6 +44,7 @@ pub(super) struct Pool {
     pub max_pods: usize,
     /// Its `kubelet_version`, as an index into [`RELEASES`].
     pub release: Option<usize>,
+    pub max_unavailable: usize,
 }
 
 impl Desired {
@@ -62,13 +63,18 @@ impl Desired {
         }
     }
 
+    /// Returns a cluster whose pool is large enough for a canary and a batch.
+    pub fn with_batches() -> Desired {
+        let pool = Pool { tier: "t0".to_owned(), max_pods: 20, release: None, max_unavailable: 2 };
+        Desired { workers: WORKERS[..5].to_vec(), pool: Some(pool), ..Desired::new(true) }
+    }
+
     pub fn nodes(&self) -> Vec<&'static str> {
         [&self.machines[..], &self.workers].concat()
     }
 
     pub fn pool_of(&self, node: &str) -> Option<&Pool> {
-        let is_odd = WORKERS.iter().position(|worker| *worker == node)? % 2 == 1;
-        if is_odd { self.pool.as_ref() } else { None }
+        if WORKERS[1..].contains(&node) { self.pool.as_ref() } else { None }
     }
 
     pub fn version(&self) -> &'static str {
@@ -119,15 +125,16 @@ impl Desired {
             self.workers.iter().partition(|name| self.pool_of(name).is_some());
         let map = |names| format!("{{ for name in {names:?} : name => local.workers[name] }}");
         let mut inputs = format!("workers = {}", map(others));
-        if let Some(Pool { tier, max_pods, release }) = &self.pool {
+        if let Some(Pool { tier, max_pods, release, max_unavailable }) = &self.pool {
             let version = release.map_or("null".to_owned(), |it| format!("{:?}", RELEASES[it]));
             inputs += &format!(
                 "
-                pools = {{ odd = {{
+                pools = {{ web = {{
                   workers               = {}
                   labels                = {{ tier = {tier:?} }}
                   kubelet_configuration = {{ maxPods = {max_pods} }}
                   kubelet_version       = {version}
+                  max_unavailable       = {max_unavailable}
                 }} }}",
                 map(pooled)
             );

@@ -60,8 +60,12 @@ impl Run {
         // The pool comes, changes or goes, so that its workers move.
         if !next.workers.is_empty() && rng.below(2) == 0 {
             let release = if rng.below(2) == 0 { None } else { Some(rng.below(next.release + 1)) };
-            let pool =
-                Pool { tier: format!("t{}", rng.below(9)), max_pods: 10 + rng.below(30), release };
+            let pool = Pool {
+                tier: format!("t{}", rng.below(9)),
+                max_pods: 10 + rng.below(30),
+                release,
+                max_unavailable: 1 + rng.below(3),
+            };
             next.pool = if rng.below(4) == 0 { None } else { Some(pool) };
         }
         self.change_to("change settings", next, rng).await

@@ -44,6 +44,12 @@ impl Run {
             host.world().done.clear();
             self.cluster.simulation.watch_node(&name, &host.world());
         }
+        if let Some(pool) = &self.desired.pool {
+            let workers =
+                self.desired.workers.iter().filter(|it| self.desired.pool_of(it).is_some());
+            let workers = workers.map(|name| (*name).to_owned()).collect();
+            self.cluster.simulation.watch_pool(workers, pool.max_unavailable);
+        }
     }
 
     /// Judges what a command has done since [`Run::watch_nodes`].

@@ -24,8 +24,10 @@ fn simulate(seed: u64, events: &[u64]) -> RunResult {
     let trace = Trace::default();
     let (events, shared) = (events.to_vec(), trace.clone());
     let outcome = seeds::on_thread(async move || {
-        let has_workers = seed % 2 == 1;
-        let mut run = Run::new(has_workers, shared);
+        let mut run = match seed % 4 {
+            3 => Run::with_batches(shared),
+            rest => Run::new(rest == 1, shared),
+        };
         run.cluster.bench.latency.seed = Some(seed);
         run.deploy_apps(&mut Rng(seed));
         for event in events {

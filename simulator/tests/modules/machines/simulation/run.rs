@@ -62,6 +62,17 @@ impl Run {
         Run::of(fixture, Desired::new(has_workers), trace)
     }
 
+    /// Like [`Run::new`], for [`Desired::with_batches`].
+    pub fn with_batches(trace: Trace) -> Run {
+        static FIXTURE: OnceLock<Fixture> = OnceLock::new();
+        let create = async || {
+            let desired = Desired::with_batches();
+            Ok(Run::bootstrap(&desired, &desired.hcl()).await)
+        };
+        let fixture = FIXTURE.get_or_init(|| seeds::on_thread(create).unwrap());
+        Run::of(fixture, Desired::with_batches(), trace)
+    }
+
     /// Applies `hcl`, which has the nodes of `desired`, to fresh machines.
     pub async fn bootstrap(desired: &Desired, hcl: &str) -> Fixture {
         let cluster = Cluster::empty();
