@@ -26,7 +26,8 @@ create_cluster() {
     -etcd-mirror="$(tests/lab/mirror)" -kubernetes-version=$FROM \
     -kubernetes-mirror="$LAB_DIR/machines/mirror" -runtime-mirror="$LAB_DIR/machines/mirror"
   local fields="max_unavailable = \"50%\", kubelet_version = \"$FROM\""
-  sed -i -E "s/^  workers +=(.*)/  pools = { web = { workers =\1, $fields } }/" "$main"
+  sed -i -e "/^  workers = {/,/^  }/s/^  }/  }, $fields } }/" \
+    -e 's/^  workers = {/  pools = { web = { workers = {/' "$main"
   once quorate apply -auto-approve
   once tests/lab/machines deploy h1
   declare_version kubernetes_version $LAB_KUBERNETES
