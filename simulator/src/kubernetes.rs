@@ -331,7 +331,10 @@ impl Inner {
             ["pods", namespace, "namespaces", ..] => {
                 Some(json!({ "items": self.kubernetes.objects.pods_in(namespace) }))
             }
-            ["coredns", "deployments", ..] => Some(json!({ "status": { "readyReplicas": 2 } })),
+            ["coredns", "deployments", ..] => {
+                let edited = self.kubernetes.objects.applied.get("deployments/coredns").cloned();
+                Some(edited.unwrap_or_else(|| json!({ "status": { "readyReplicas": 2 } })))
+            }
             ["kube-dns", "services", ..] => Some(json!({})),
             ["endpoints" | "networkpolicies" | "certificatesigningrequests", ..] => {
                 Some(json!({ "items": [] }))

@@ -119,7 +119,7 @@ async fn member_joins_although_an_api_server_must_not_stop() {
     let (planned, outcome) = cluster.try_apply(&grown, Goal::Converge).await;
     assert_contains(&text(&planned.diagnostics), "could not start it");
     let [(addr, error)] = &outcome.failed[..] else { panic!("{outcome:?}") };
-    assert_contains(&addr.to_string(), "kubeadm_external_etcd");
+    assert_contains(&addr.to_string(), "kubeadm_node.control_plane");
     assert_contains(&error.detail, "it was not stopped");
     assert!(!cluster.hosts[4].world().done.is_empty());
     assert_eq!(cluster.restarted(1), [""; 0]);
