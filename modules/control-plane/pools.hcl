@@ -15,7 +15,7 @@ variable "pools" {
     error_message = "A pool can have only these fields: ${join(", ", local.pool_fields)}."
   }
   validation {
-    condition     = try(alltrue([for pool in var.pools : can(merge(lookup(pool, "labels", null), lookup(pool, "kubelet_configuration", null)))]), true)
+    condition     = try(alltrue([for pool in var.pools : can(merge(try(pool.labels, null), try(pool.kubelet_configuration, null)))]), true)
     error_message = "`labels` and `kubelet_configuration` must be maps: labels = { tier = \"web\" }."
   }
   validation {

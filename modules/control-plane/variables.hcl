@@ -89,7 +89,7 @@ variable "node_registration" {
     error_message = "An entry can have only `taints`, `labels`, `kubelet_flags` and `kubelet_configuration`."
   }
   validation {
-    condition     = try(alltrue([for entry in var.node_registration : can(merge(lookup(entry, "labels", null), lookup(entry, "kubelet_configuration", null)))]), true)
+    condition     = try(alltrue([for entry in var.node_registration : can(merge(try(entry.labels, null), try(entry.kubelet_configuration, null)))]), true)
     error_message = "`labels` and `kubelet_configuration` must be maps: labels = { tier = \"web\" }."
   }
 }
