@@ -8,7 +8,7 @@ while IFS= read -r variable; do
 done <"$variables"
 
 # Fetches only the manifest of image $2, with the settings in $1, and stores nothing.
-fetch() { timeout 20 "$ctr" content fetch-object --hosts-dir "$1" "$2" 2>&1 >/dev/null; }
+fetch() { { timeout 20 "$ctr" content fetch-object --hosts-dir "$1" "$2" >/dev/null; } 2>&1; }
 
 images=$(timeout 20 "$ctr" --namespace=k8s.io images list --quiet 2>/dev/null)
 for registry; do

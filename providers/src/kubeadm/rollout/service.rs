@@ -43,7 +43,7 @@ impl<'a> RolloutPlanner<'a> {
             return;
         }
         match runtime.apply {
-            // Nothing stops, but a host that fails its trial must keep the settings from the others.
+            // Nothing stops, but settings that fail their trial must reach no other host.
             Some((job, planned)) if runtime::only_tries_registries(planned) => {
                 let place = self.place(Phase::Services, &host, Precedence::Healthy);
                 self.add_turn(place, MachineTurn::of(job));

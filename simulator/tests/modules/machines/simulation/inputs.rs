@@ -68,7 +68,7 @@ const CONTROL_PLANE: [Input; 22] = [
     ["skip_phases", r#"["addon/coredns"]"#, r#"["addon/kube-proxy"]"#],
 ];
 
-const HOST_PREPARATION: [Input; 11] = [
+const HOST_PREPARATION: [Input; 13] = [
     ["hosts", "module.kubernetes.hosts", "data.host.fake"],
     ["modules", r#"["overlay", "br_netfilter", "ip_vs"]"#, r#"["overlay"]"#],
     [
@@ -88,6 +88,8 @@ const HOST_PREPARATION: [Input; 11] = [
         r#"{ service = "containerd.service", file = "/etc/containerd/config.toml", content = "old" }"#,
         r#"{ service = "containerd.service", file = "/etc/containerd/config.toml", content = "new" }"#,
     ],
+    ["registries", "{}", r#"{ "docker.io" = { mirrors = ["https://cache.example"] } }"#],
+    ["runtime_drop_ins", "{}", r#"{ debug = "[debug]\nlevel = 'warn'" }"#],
 ];
 
 /// The name of each module's block and of its source, and its inputs.

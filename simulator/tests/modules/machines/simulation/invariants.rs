@@ -201,7 +201,7 @@ async fn steps_that_break_a_rule_are_noticed() {
             run.cluster.host(name).execute(&[Step::local(op.clone())]);
         }
         let report = run.cluster.simulation.end_node_watch();
-        assert_eq!(report.violations, ["cp1 was disrupted during the turn of cp0"]);
+        assert_eq!(report.violations, [r#"{"cp0", "cp1"} were disrupted at once"#]);
         assert_eq!(report.api_outages, Vec::from_iter(off.map(|_| "cp1")));
     }
 }
