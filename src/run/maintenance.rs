@@ -39,7 +39,7 @@ pub fn printer(context: &mut Context) -> impl FnMut(Progress<'_>) {
             Progress::Working(activity) => return ticker.show(activity),
             Progress::Started(step) => step_line(step),
             Progress::Waiting(why, took) => {
-                format!("  waiting for {} s: {}", took.as_secs(), clean(&why))
+                format!("  waiting for {} s: {}", took.as_secs(), clean(&why.replace('\n', " ")))
             }
             Progress::Failing(why) => format!("  {}", clean(&why)),
         };
