@@ -415,7 +415,7 @@ async fn member_joins_unless_another_is_off() {
     let cases = [
         ("e0", Refused("The quorum would be lost")),
         ("e3", Converges),
-        ("cp0", HeldBack("The only API server that responds keeps its etcd endpoints")),
+        ("cp0", HeldBack("The only API server that responds gets no new settings")),
         ("w0", Converges),
     ];
     change(Config::initial().with("e3"), cases).await;
