@@ -65,8 +65,8 @@ pub(super) fn check_nodes(
         let Some(NodeHost { name, host, is_control_plane }) = &machine.node else { continue };
         if machine.member.is_none() && machine.incarnation.is_none() {
             let why = format!("{name} is on an unreachable host");
-            let help = "If it is rebooting, wait for it. To leave it out, name the others. A \
-                        worker is also left out if you cordon it.";
+            let help = "If it is rebooting, wait for it. To leave it out, name the others. A reboot \
+                        without names also leaves out a worker that you have cordoned.";
             return Err(refused("Node is not available", &why, help));
         }
         if machine.member.is_none() && !is_control_plane && request.reboot.is_none() {
