@@ -40,7 +40,14 @@ locals {
 
   controller_manager = { extraArgs = { profiling = false, terminated-pod-gc-threshold = 1000 } }
   scheduler          = { extraArgs = { profiling = false } }
-  kubelet            = { tlsCipherSuites = local.cipher_suites }
+  kubelet            = merge(local.reserved, { tlsCipherSuites = local.cipher_suites })
+
+  # Pods cannot request what is reserved. The system's share includes etcd, and the other is for the
+  # kubelet and containerd. Raise both on large machines.
+  reserved = {
+    systemReserved = { cpu = "250m", memory = "384Mi" }
+    kubeReserved   = { cpu = "100m", memory = "128Mi" }
+  }
 
   files = {
     "/etc/kubernetes/admission/config.yaml" = local.admission
