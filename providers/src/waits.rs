@@ -17,9 +17,9 @@ use crate::kubeadm::api::drain;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::{in_effect, startup};
+use crate::kubeadm::plan::service;
 use crate::kubeadm::resource::manifest::pod_network;
 use crate::kubeadm::resource::{cluster, join, node_config, readiness};
-use crate::kubeadm::rollout::service;
 use crate::kubeadm::turn::restart;
 use crate::kubelet::dropin;
 

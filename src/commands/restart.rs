@@ -13,7 +13,7 @@ use quorate_engine::scope::Target;
 use quorate_operations::health::report::PlanChecks;
 use quorate_operations::rolling::{self, BOOT_ID, Plan, Reboot, Request, RestartTurn};
 use quorate_providers::etcd::find_cluster;
-use quorate_providers::kubeadm::rollout::turns::blocked_warning;
+use quorate_providers::kubeadm::plan::turns::blocked_warning;
 
 use crate::args::{LockArgs, duration};
 use crate::backend::lock_state;

@@ -33,7 +33,7 @@ fn etcd_resources_import_only_lower_layers() {
 
 #[test]
 fn kubernetes_modules_import_only_lower_layers() {
-    let layers = "spec commands api encryption observe turn resource status checks rollout safety \
+    let layers = "spec commands api encryption observe turn resource status checks plan safety \
                   recovery adoption credentials requests";
     assert_layers("providers", &["kubeadm"], layers);
 }

@@ -17,7 +17,7 @@ use quorate_providers::etcd::plan::membership::{compare_data, endpoints_from, un
 use quorate_providers::etcd::plan::recorded_restart::ListedObject;
 use quorate_providers::etcd::{KnownMember, ManagedCluster};
 use quorate_providers::etcd_api::membership::Change;
-use quorate_providers::kubeadm::rollout::batches::Pools;
+use quorate_providers::kubeadm::plan::batches::Pools;
 use quorate_providers::kubeadm::status::{Kubernetes, api_servers};
 
 use super::machines::{Inventory, Machine};

@@ -7,7 +7,7 @@ use quorate_engine::world::{Host, Look, NodeEffect, Step};
 use quorate_providers::etcd::wait;
 use quorate_providers::kubeadm::API_SERVER;
 use quorate_providers::kubeadm::observe::startup::{self, NodeStop};
-use quorate_providers::kubeadm::rollout::turns::{KubernetesRollout, NodeTurn};
+use quorate_providers::kubeadm::plan::turns::{KubernetesRollout, NodeTurn};
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
 use quorate_providers::kubeadm::turn::order::{NodeAttempt, Precedence};
 use quorate_providers::kubeadm::turn::restart;

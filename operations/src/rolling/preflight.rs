@@ -11,7 +11,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Look, Query, Reply, join_all};
 use quorate_providers::etcd::ManagedCluster;
 use quorate_providers::etcd::topology::exchange::ask_one;
-use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
+use quorate_providers::kubeadm::plan::turns::KubernetesRollout;
 use quorate_providers::kubeadm::spec::node_host::NodeHost;
 
 use super::Request;

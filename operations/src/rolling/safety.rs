@@ -11,7 +11,7 @@ use quorate_engine::state::State;
 use quorate_engine::value::Value;
 use quorate_providers::etcd::safety;
 use quorate_providers::kubeadm;
-use quorate_providers::kubeadm::rollout::turns::KubernetesRollout;
+use quorate_providers::kubeadm::plan::turns::KubernetesRollout;
 use serde_json::{Value as Json, json};
 
 use super::turn::RestartTurn;

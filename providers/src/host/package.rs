@@ -10,7 +10,7 @@
 //!
 //! Distributions usually start a service on installation. This resource starts and restarts
 //! nothing; `systemd_service` or `etcd_service` does so once the configuration is in place. On a
-//! Kubernetes node, `kubeadm/rollout/package.rs` adds the restart of a new runtime or kubelet.
+//! Kubernetes node, `kubeadm/plan/package.rs` adds the restart of a new runtime or kubelet.
 //! Destroy keeps packages that were already installed, and those of Kubernetes.
 //!
 //! A plan shows the available version only if the host has package lists, because `apt-get update`

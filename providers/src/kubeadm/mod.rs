@@ -12,7 +12,7 @@
 //! | `resource` | The six resource types |
 //! | `status` | The reports of all nodes of a cluster |
 //! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
-//! | `rollout` | The turns of all nodes in a plan: upgrades, runtimes and removals |
+//! | `plan` | The planner of the nodes: their phases, their turns, and the reports on them |
 //! | `safety` | The verifier of a whole plan |
 //! | `recovery`, `adoption` | Restores and exports, and taking over a running control plane |
 //! | `credentials` | The kubeconfigs of people |
@@ -25,16 +25,17 @@ pub mod commands;
 pub mod credentials;
 mod encryption;
 pub mod observe;
+pub mod plan;
 pub mod recovery;
 mod requests;
 pub mod resource;
-pub mod rollout;
 pub(crate) mod safety;
 pub mod spec;
 pub mod status;
 pub mod turn;
 
 pub use self::commands::node::sets_up_node;
+pub use self::plan::RollingMachines;
 pub use self::requests::ApiServerCall;
 pub use self::resource::cluster::{KIND as CLUSTER, KubeadmCluster};
 pub use self::resource::external_etcd::KubeadmExternalEtcd;
@@ -46,7 +47,6 @@ pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;
 pub use self::resource::node_config::versions::upgrades_components;
 pub use self::resource::user::KubernetesUser;
-pub use self::rollout::RollingMachines;
 pub use self::safety::verify;
 pub use self::spec::paths::API_SERVER;
 pub(crate) use self::spec::paths::{INIT_CONFIG, MANIFEST as API_SERVER_MANIFEST};

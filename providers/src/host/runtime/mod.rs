@@ -5,7 +5,7 @@
 //! files and a service could not promise that: they would overwrite it, and a `for_each` cannot
 //! depend on the facts of a host that may be unreachable.
 //!
-//! `kubeadm/rollout/service.rs` gives each restart its turn, its checks and its rollback. Destroy
+//! `kubeadm/plan/service.rs` gives each restart its turn, its checks and its rollback. Destroy
 //! keeps everything but the passwords of registries, because the machine may still run containers.
 
 mod layout;

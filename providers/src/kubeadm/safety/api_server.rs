@@ -9,8 +9,8 @@ use serde::Deserialize as _;
 use super::NodeRollout;
 use crate::host::node_programs::KUBELET;
 use crate::kube_formats::version::minor_of;
-use crate::kubeadm::rollout::existing_nodes::ExistingNode;
-use crate::kubeadm::rollout::survey::NodeSurvey;
+use crate::kubeadm::plan::existing_nodes::ExistingNode;
+use crate::kubeadm::plan::survey::NodeSurvey;
 use crate::kubeadm::spec::paths::API_SERVER;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_engine::world::NodeEffect;
 
 use super::{NodeJob, NodeRollout};
-use crate::kubeadm::rollout::existing_nodes::ExistingNode;
+use crate::kubeadm::plan::existing_nodes::ExistingNode;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {
     // A job counts for the first node that it disrupts. Its own steps run one after another.

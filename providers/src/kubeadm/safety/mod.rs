@@ -26,8 +26,8 @@ use quorate_engine::plan::{Job, ScheduledPlan};
 use quorate_engine::world::{NodeEffect, Step};
 
 use crate::host::node_programs::effects_of;
-use crate::kubeadm::rollout::batches::Pools;
-use crate::kubeadm::rollout::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
+use crate::kubeadm::plan::batches::Pools;
+use crate::kubeadm::plan::existing_nodes::{self, ExistingNode, ExistingNodes, Transition};
 
 /// Describes the first violation of an invariant, as a sentence without its period.
 type NodeInvariant = fn(&NodeRollout<'_>) -> Result<(), String>;

@@ -8,7 +8,7 @@ use quorate_engine::world::NodeEffect;
 use super::{NodeJob, NodeRollout};
 use crate::host::node_programs::KUBELET;
 use crate::kube_formats::version::minor_of;
-use crate::kubeadm::rollout::existing_nodes::ExistingNode;
+use crate::kubeadm::plan::existing_nodes::ExistingNode;
 
 pub(super) fn check(rollout: &NodeRollout<'_>) -> Result<(), String> {
     for job in &rollout.jobs {

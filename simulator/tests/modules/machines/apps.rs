@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_engine::provider::machines::{AppMargin, Disruption, Loss, OutageCause};
 use quorate_engine::world::{Reply, WorldError};
 use quorate_providers::kubeadm::api::drain::{Afterward, ApiServer, Claims, Draining, NodeEdit};
-use quorate_providers::kubeadm::rollout::turns::blocked_warning;
+use quorate_providers::kubeadm::plan::turns::blocked_warning;
 use quorate_simulator::{App, Placement, Simulation};
 use serde_json::Value as Json;
 

@@ -238,7 +238,7 @@ impl Resource for KubeadmJoin {
         Ok(planned)
     }
 
-    /// `rollout/removal.rs` adds the drain, and the deletion of the Node object.
+    /// `kubeadm/plan/removal.rs` adds the drain, and the deletion of the Node object.
     ///
     /// The steps do not use `kubeadm reset`, because it would also delete the manifest,
     /// certificates and data of an etcd member on the same host.

@@ -246,7 +246,7 @@ impl Resource for KubeadmNode {
     }
 
     /// `kubeadm_join` removes the node. Its components read the declared files until then, so
-    /// `rollout/secret_files.rs` deletes those that are secret.
+    /// `kubeadm/plan/secret_files.rs` deletes those that are secret.
     fn destroy(&self, _request: &DestroyRequest<'_>) -> Vec<Step> {
         Vec::new()
     }

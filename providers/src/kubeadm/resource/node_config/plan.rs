@@ -95,7 +95,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         case.yield_to_manual_upgrade(running);
     }
     case.converge(running.as_ref(), &mut planned)?;
-    // `rollout/upgrade.rs` adds the steps of an upgrade.
+    // `kubeadm/plan/upgrade` adds the steps of an upgrade.
     if !planned.steps.is_empty() || case.awaits_upgrade() {
         planned.steps.push(waits::read_again(&case.node));
         let settled = attrs::with(&planned.after, [NodeAttrs::condition(NodeCondition::HEALTHY)]);

@@ -1,4 +1,4 @@
-//! The versions of a node. A node only notices that it is behind: `rollout/upgrade.rs` sees all
+//! The versions of a node. A node only notices that it is behind: `kubeadm/plan/upgrade` sees all
 //! nodes, and has the steps.
 
 use std::collections::BTreeMap;

@@ -7,11 +7,11 @@
 use quorate_engine::provider::machines::{MachineTurn, ObjectChange, Round};
 use quorate_engine::world::Host;
 
-use super::{RolloutPlanner, first_snapshot, kind};
+use super::{NodePlanner, first_snapshot, kind};
 use crate::kubeadm::resource::{cluster, user};
 use crate::kubeadm::turn::order::Precedence;
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// Plans every phase, from the first to the last.
     pub(super) fn plan_phases(&mut self) {
         // Services: the components need a runtime and a kubelet that work.
@@ -116,7 +116,7 @@ impl Place {
     }
 }
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Returns the place of a machine's job in a phase.
     pub(super) fn place(&self, phase: Phase, host: &Host, precedence: Precedence) -> Place {
         let is_worker = self.node_on(host).is_some_and(|(_, node)| !node.is_control_plane);

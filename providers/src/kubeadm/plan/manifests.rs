@@ -6,11 +6,11 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
 use quorate_engine::provider::machines::{ObjectChange, Prerequisite};
 
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::kubeadm::resource::manifest::{CNI, KIND, name_of, objects_of};
 use crate::kubeadm::status::Kubernetes;
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     pub(super) fn order_manifests(&mut self) {
         let (mut manifests, others): (Vec<_>, Vec<_>) =
             self.plan.objects.iter().partition(|object| kind(object) == KIND);

@@ -6,11 +6,11 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::ObjectChange;
 use quorate_engine::value::Value;
 
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::kubeadm::resource::cluster::{self, ControlPlaneAttrs};
 use crate::kubeadm::spec::api_proxy;
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Warns if the addresses of a `kubeadm_cluster` change, and it has nodes that Quorate has not
     /// joined, and that have their own proxy.
     pub(super) fn name_other_workers(&mut self, object: &ObjectChange<'_>) {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::ObjectChange;
 
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::manifest;
 use crate::kubeadm::spec::declared::Declared;
@@ -15,7 +15,7 @@ use crate::kubeadm::spec::pod_ranges::capacity;
 const JOIN: &str = "kubeadm_join";
 const SUMMARY: &str = "Pod subnet is too small";
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     pub(super) fn check_pod_ranges(&mut self, cluster: &ObjectChange<'_>) {
         // A restore brings back the nodes that the cluster had.
         if self.plan.is_part_of_restore {

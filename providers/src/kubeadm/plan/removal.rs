@@ -14,7 +14,7 @@ use quorate_engine::world::{Host, Step};
 use super::phases::{Phase, Place};
 use super::secret_files::{self, SecretFiles};
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, is_on, kind};
+use super::{NodePlanner, is_on, kind};
 use crate::attrs;
 use crate::host::steps;
 use crate::kubeadm::commands::node;
@@ -88,7 +88,7 @@ fn lists(cluster: &Value, node: &NodeHost) -> bool {
     ControlPlaneAttrs::of(cluster).nodes().is_some_and(|nodes| nodes.contains_key(&node.name))
 }
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// Returns `None` for the object of a lost host, which no cluster lists any more.
     pub(super) fn cluster_of(&self, object: &ObjectChange<'_>) -> Option<&'a KubernetesRollout> {
         if object.addr.is_on_lost_host() {

@@ -14,7 +14,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use super::phases::Phase;
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::attrs;
 use crate::attrs::typed::Names;
 use crate::kubeadm::resource::join;
@@ -92,7 +92,7 @@ fn has_same_settings(recorded: &Value, planned: &Value) -> bool {
         || attrs::same(recorded, planned, &[Names::<NodeAttrs>::binary_checksums])
 }
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Returns the jobs on workers whose failure must stop no other machine.
     pub(super) fn contained_jobs(&self) -> Vec<Job> {
         let successors = self.hosts_that_take_pods_of_leaving_workers();

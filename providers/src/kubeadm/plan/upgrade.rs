@@ -24,7 +24,7 @@ use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 
 use super::phases::{Phase, Place};
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{RolloutPlanner, changes_hosts, kind, report, rollout_of, soak, upgrade_state};
+use super::{NodePlanner, changes_hosts, kind, report, rollout_of, soak, upgrade_state};
 use crate::host::unit;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
@@ -112,7 +112,7 @@ impl UpgradingNode<'_> {
     }
 }
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// Upgrades the nodes of a `kubeadm_cluster` that are behind their declared version.
     pub(super) fn upgrade_nodes(&mut self, cluster: &ObjectChange<'_>) {
         if self.plan.is_part_of_restore {

@@ -7,13 +7,13 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{ObjectChange, Protection};
 
 use super::upgrade::NodeUpgrade;
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::kubeadm::resource::node_config;
 use crate::kubeadm::resource::node_config::soak::release_switch;
 use crate::kubeadm::resource::node_config::versions::NodeVersions;
 use crate::kubeadm::spec::component::Component;
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Adds those steps for the nodes of a `kubeadm_cluster`.
     pub(super) fn prepare_release_switches(&mut self, cluster: &ObjectChange<'_>) {
         let Some(configured) = cluster.after else { return };

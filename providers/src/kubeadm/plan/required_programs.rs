@@ -9,7 +9,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::ObjectChange;
 use quorate_engine::world::{Host, NodeEffect, Op, Step};
 
-use super::{RolloutPlanner, is_on, kind};
+use super::{NodePlanner, is_on, kind};
 use crate::attrs;
 use crate::host::node_programs::{self, KUBELET, effects_of};
 
@@ -23,7 +23,7 @@ struct Losses {
     blocks_to_forget: BTreeSet<String>,
 }
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Returns the error, if a node that stays would lose one of these programs.
     pub(super) fn check_required_programs(&self) -> Option<Diagnostic> {
         let mut losses = Losses::default();

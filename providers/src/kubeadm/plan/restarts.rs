@@ -6,11 +6,11 @@ use quorate_engine::provider::machines::{MachineTurn, ObjectChange, Prerequisite
 use quorate_engine::world::{Host, Step};
 
 use super::phases::{Phase, Place};
-use super::{RolloutPlanner, changes_hosts, kind, report, restarted_program};
+use super::{NodePlanner, changes_hosts, kind, report, restarted_program};
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::resource::node_config;
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Gives a turn to a change of etcd that restarts API servers.
     pub(super) fn follow_etcd(&mut self, object: &ObjectChange<'_>) {
         let Some((job, planned)) = object.apply else { return };

@@ -8,11 +8,11 @@ use quorate_engine::advice::{Quorate, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{MachineAction, NodeNames};
 
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::attrs;
 use crate::kubeadm::status::RemovedNode;
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Must follow the description of all removals.
     pub(super) fn record_node_names(&mut self) {
         let mut names = NodeNames { declared: self.declared_names(), removed: Vec::new() };

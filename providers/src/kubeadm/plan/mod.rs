@@ -27,7 +27,8 @@ mod upgrade_state;
 mod users;
 mod workers;
 mod workload;
-pub(crate) use std::collections::{BTreeMap, BTreeSet};
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
@@ -76,7 +77,7 @@ impl Machines for RollingMachines {
     fn rollout(&self, plan: &PlannedChanges<'_>) -> MachineRollout {
         let clusters = clusters(plan);
         let (existing, pools) = existing_nodes(plan);
-        let mut planner = RolloutPlanner {
+        let mut planner = NodePlanner {
             plan,
             clusters: &clusters,
             existing: &existing,
@@ -150,7 +151,7 @@ impl Machines for RollingMachines {
     }
 }
 
-struct RolloutPlanner<'a> {
+struct NodePlanner<'a> {
     plan: &'a PlannedChanges<'a>,
     clusters: &'a [KubernetesRollout],
     existing: &'a ExistingNodes,
@@ -166,7 +167,7 @@ struct RolloutPlanner<'a> {
     result: MachineRollout,
 }
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// Returns the node on a machine, with its cluster.
     fn node_on(&self, host: &Host) -> Option<(&'a KubernetesRollout, &'a NodeHost)> {
         self.clusters.iter().find_map(|rollout| {
@@ -175,7 +176,7 @@ impl<'a> RolloutPlanner<'a> {
         })
     }
 
-    /// Like [`RolloutPlanner::node_on`], but only for a node that can be expected to work.
+    /// Like [`NodePlanner::node_on`], but only for a node that can be expected to work.
     fn running_node_on(&self, host: &Host) -> Option<(&'a KubernetesRollout, &'a NodeHost)> {
         // A restore stops Kubernetes, and must not wait for it.
         if self.plan.is_part_of_restore {

@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 use super::package::FollowingRestart;
 use super::phases::Phase;
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, is_on, kind, restarted_program};
+use super::{NodePlanner, is_on, kind, restarted_program};
 use crate::attrs;
 use crate::host::{node_programs, runtime, steps};
 use crate::kube_formats::kubelet::MANIFESTS_DIR;
@@ -34,7 +34,7 @@ use crate::kubelet::dropin;
 
 const RUNTIME_LIMIT: Duration = Duration::from_secs(30);
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// Gives a turn to a `container_runtime` that restarts containerd or changes its registries.
     pub(super) fn restart_runtime(&mut self, runtime: &ObjectChange<'_>) {
         let Some(host) = runtime.after.and_then(Host::of_object) else { return };

@@ -7,13 +7,13 @@ use quorate_engine::provider::machines::{ObjectChange, Prerequisite, Protection}
 
 use super::survey::ApiServerCondition;
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, kind, removal};
+use super::{NodePlanner, kind, removal};
 use crate::kubeadm::api::bindings::SetBinding;
 use crate::kubeadm::resource::{cluster, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::turn::restart;
 
-impl<'a> RolloutPlanner<'a> {
+impl<'a> NodePlanner<'a> {
     /// A revocation must not wait for a long rollout, or fail with it. So the change of a user
     /// waits for the nodes only if no API server is known to serve without them.
     pub(super) fn change_user(&mut self, object: &ObjectChange<'_>) {

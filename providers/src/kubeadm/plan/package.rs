@@ -14,7 +14,7 @@ use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
 use super::phases::{Phase, Place};
 use super::service::until_runtime_serves;
 use super::turns::KubernetesRollout;
-use super::{RolloutPlanner, kind};
+use super::{NodePlanner, kind};
 use crate::attrs;
 use crate::host::node_programs::{self, KUBELET};
 use crate::host::unit;
@@ -83,7 +83,7 @@ pub(super) struct FollowingRestart<'r> {
     pub place: &'r Place,
 }
 
-impl RolloutPlanner<'_> {
+impl NodePlanner<'_> {
     /// Gives their turns to the packages that no `systemd_service` has taken into its own.
     pub(super) fn replace_remaining_packages(&mut self) {
         for package in self.plan.objects.iter().filter(|object| kind(object) == "host_package") {
