@@ -76,7 +76,7 @@ impl<'p> Object<'p> {
         let is_repeated = |step: &Step| is_shown_elsewhere(self.planned, step);
         let shown = steps.filter(move |step| self.detail == Detail::Full || !is_repeated(step));
         let shown = shown.map(|step| Row::of(Kind::Step, format!("→ {}", step_line(step))));
-        shown.chain(self.planned.change.rollback().map(rollback_row))
+        shown.chain(self.planned.change.rollbacks().map(rollback_row))
     }
 }
 

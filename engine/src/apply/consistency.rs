@@ -34,7 +34,7 @@ pub(super) fn check_consistent(planned: &Planned, approved: &Planned) -> Result<
 
 /// Returns the steps of a change and those of its rollback.
 fn all_steps(planned: &Planned) -> Vec<&Step> {
-    let undo = planned.rollback.iter().flat_map(|rollback| &rollback.steps);
+    let undo = planned.rollbacks().flat_map(|rollback| &rollback.steps);
     planned.steps.iter().chain(undo).collect()
 }
 

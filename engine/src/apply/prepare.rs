@@ -20,7 +20,8 @@ impl Coordinator<'_> {
     pub(super) fn prepare(&mut self, job: usize, index: usize) -> Result<Work, Diagnostic> {
         if let Some(early) = self.early_job(job) {
             let after = self.plan.objects[index].change.after().cloned().unwrap_or(Value::NULL);
-            return Ok(Work::Early { after, steps: early.steps.clone() });
+            let (steps, rollback) = (early.steps.clone(), early.rollback.clone());
+            return Ok(Work::Early { after, steps, rollback });
         }
         // The object's `each.value` may have been unknown at plan time.
         if let Some(instance) = self.sources[index].instance {

@@ -40,7 +40,7 @@ pub(super) enum Work {
     /// Creates or updates an object.
     Apply { resource: Arc<dyn Resource>, request: RealizeRequest },
     /// Runs the first steps of an update. `after` is the planned object.
-    Early { after: Value, steps: Vec<Step> },
+    Early { after: Value, steps: Vec<Step>, rollback: Option<Rollback> },
     /// Removes an object.
     Delete { steps: Vec<Step> },
     /// Records an object as observed, or forgets it. Only the state changes.
@@ -139,7 +139,9 @@ impl Task {
             Work::Apply { resource, request } => {
                 self.create_or_update(resource, request).await.map(Some)
             }
-            Work::Early { after, steps } => self.run_steps(&after, &steps).await.map(|_| None),
+            Work::Early { after, steps, rollback } => {
+                self.run_or_roll_back(&after, &steps, rollback).await.map(|_| None)
+            }
             Work::Delete { steps } => self.run_steps(&Value::NULL, &steps).await.map(|_| None),
             Work::Record(value) => Ok(value),
             Work::Read { data, configured } => self.read(&*data, configured).await.map(Some),
@@ -187,14 +189,21 @@ impl Task {
         // The type may have filled in contents, but must not run a step that the user has not seen.
         require_planned_steps(&self.addr, &steps, &approved)?;
         self.record_certificates(resource.certificates(&self.addr, &after)).await?;
-        let replies = match self.run_steps(&after, &steps).await {
-            Ok(replies) => replies,
-            Err(failure) => {
-                return Err(self.roll_back(&after, rollback, failure).await);
-            }
-        };
+        let replies = self.run_or_roll_back(&after, &steps, rollback).await?;
         let value = resource.finish(after, &steps, &replies);
         require_known(&self.addr, resource.seal_results(value, &replies, &*self.env)?)
+    }
+
+    async fn run_or_roll_back(
+        &mut self,
+        after: &Value,
+        steps: &[Step],
+        rollback: Option<Rollback>,
+    ) -> Result<Vec<Vec<Reply>>, Diagnostic> {
+        match self.run_steps(after, steps).await {
+            Ok(replies) => Ok(replies),
+            Err(failure) => Err(self.roll_back(after, rollback, failure).await),
+        }
     }
 
     /// Rolls back a rejected change if the plan has rollback steps. Returns `failure` with the

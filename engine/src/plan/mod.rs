@@ -234,9 +234,9 @@ impl Change {
         if steps.is_empty() { None } else { Some((job, steps.as_slice())) }
     }
 
-    /// Returns the steps that undo a failed change, if there are any.
-    pub fn rollback(&self) -> Option<&Rollback> {
-        self.planned()?.rollback.as_ref()
+    /// Returns the steps that undo each job of the change that can be undone if it fails.
+    pub fn rollbacks(&self) -> impl Iterator<Item = &Rollback> {
+        self.planned().into_iter().flat_map(Planned::rollbacks)
     }
 
     /// Returns the reason for a replacement that Terraform would report.

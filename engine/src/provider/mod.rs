@@ -166,6 +166,9 @@ pub struct Planned {
     pub delays_no_removal: bool,
     /// The steps that undo the change, if it can be undone.
     pub rollback: Option<Rollback>,
+    /// The rollbacks of the [early jobs](machines::EarlyJob), whose steps are the first of `steps`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub early_rollbacks: Vec<Rollback>,
     /// The sealed secret that [`Resource::realize`] needs. Apply checks that it can be unsealed
     /// before the first step. Unknown if the same run seals it.
     #[serde(skip)]
@@ -205,6 +208,7 @@ impl Planned {
             restarts_members: false,
             delays_no_removal: false,
             rollback: None,
+            early_rollbacks: Vec::new(),
             unseals: None,
             signed_by: None,
             warnings: Vec::new(),
@@ -213,6 +217,11 @@ impl Planned {
             is_due_renewal: false,
             objection: None,
         }
+    }
+
+    /// Returns the rollbacks of all jobs of the change, in order.
+    pub fn rollbacks(&self) -> impl Iterator<Item = &Rollback> {
+        self.early_rollbacks.iter().chain(&self.rollback)
     }
 
     /// Returns a change that is unsafe while the hosts in [`PlanRequest::missing`] are missing. The
@@ -232,6 +241,14 @@ pub struct Rollback {
     pub covers: Range<usize>,
     /// The rollback steps, in order.
     pub steps: Vec<Step>,
+}
+
+impl Rollback {
+    /// Returns the same rollback for a list that begins with `count` other steps.
+    #[must_use]
+    pub fn after(self, count: usize) -> Rollback {
+        Rollback { covers: self.covers.start + count..self.covers.end + count, ..self }
+    }
 }
 
 /// The inputs for destroying an object.

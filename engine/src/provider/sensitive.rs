@@ -11,11 +11,11 @@ use std::sync::Arc;
 
 use zeroize::Zeroizing;
 
-use super::Planned;
 use super::schema::{Attr, Role, Schema};
+use super::{Planned, Rollback};
 use crate::diag::Diagnostic;
 use crate::value::Value;
-use crate::world::{Content, Op};
+use crate::world::{Content, Op, Step};
 
 /// The text that replaces a secret in a message.
 const REDACTED: &str = "(sensitive value)";
@@ -41,8 +41,13 @@ pub(crate) fn propagate(schema: &Schema, source: &Value, object: Value) -> Value
 
 /// Marks the content of every file that a change writes as secret.
 pub(crate) fn hide_contents(planned: &mut Planned) {
-    let rollback = planned.rollback.iter_mut().flat_map(|rollback| &mut rollback.steps);
-    for step in planned.steps.iter_mut().chain(rollback) {
+    hide_contents_of(&mut planned.steps, planned.rollback.as_mut());
+}
+
+/// Like [`hide_contents`], for the steps of one job.
+pub(crate) fn hide_contents_of(steps: &mut [Step], rollback: Option<&mut Rollback>) {
+    let undo = rollback.into_iter().flat_map(|rollback| &mut rollback.steps);
+    for step in steps.iter_mut().chain(undo) {
         if let Op::WriteFile { content, .. } = &mut step.op
             && let Content::Plain(bytes) = content
         {

@@ -161,8 +161,9 @@ fn extensions(change: &Change) -> Json {
     if !steps.is_empty() {
         extensions["steps"] = steps.into_iter().map(step_json).collect();
     }
-    if let Some(rollback) = change.rollback() {
-        extensions["rollback"] = rollback.steps.iter().map(step_json).collect();
+    if change.rollbacks().next().is_some() {
+        let undo = change.rollbacks().flat_map(|rollback| &rollback.steps);
+        extensions["rollback"] = undo.map(step_json).collect();
     }
     if let Some(last) = change.member_changes().last() {
         extensions["member"] = json!(last.kind);

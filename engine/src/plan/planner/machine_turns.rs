@@ -13,6 +13,7 @@ use crate::provider::machines::{
 };
 use crate::scope::Goal;
 use crate::state::{State, Stored};
+use crate::value::Value;
 
 /// A plan, with what it was made from.
 pub(super) struct PlanInContext<'p> {
@@ -22,6 +23,7 @@ pub(super) struct PlanInContext<'p> {
     pub stored: &'p HashMap<&'p InstanceAddr, &'p Stored>,
     pub observed: &'p Observed,
     pub registry: &'p Registry,
+    pub now: i64,
 }
 
 impl<'p> PlanInContext<'p> {
@@ -40,6 +42,7 @@ impl<'p> PlanInContext<'p> {
             is_part_of_restore: plan.options.is_part_of_restore,
             is_renewal_only: plan.options.goal == Goal::RenewOnly,
             survey: observed.survey.as_ref(),
+            now: self.now,
         })
     }
 
@@ -88,6 +91,7 @@ impl Planner<'_> {
             stored: &self.stored,
             observed: self.observed,
             registry,
+            now: self.inputs.now,
         };
         let mut rollout = planned.show(|changes| machines.rollout(changes));
         for (job, protection) in std::mem::take(&mut rollout.protections) {
@@ -102,10 +106,13 @@ impl Planner<'_> {
     }
 
     fn add_early_jobs(&mut self, jobs: Vec<(Job, EarlyJob)>) {
-        for (last_job, early) in jobs {
-            if let Job::Object(index) = last_job {
-                self.sources[index].early_jobs.push(early);
+        for (last_job, mut early) in jobs {
+            let Job::Object(index) = last_job else { continue };
+            // As with an object's own steps, a file may be rendered from a sensitive input.
+            if self.plan.objects[index].change.after().is_some_and(Value::has_sensitive) {
+                early.hide_contents();
             }
+            self.sources[index].early_jobs.push(early);
         }
         for (object, source) in self.plan.objects.iter_mut().zip(&self.sources) {
             if let Change::Create { planned }

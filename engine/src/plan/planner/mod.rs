@@ -475,6 +475,7 @@ impl<'a> Planner<'a> {
             stored: &self.stored,
             observed: self.observed,
             registry: &inputs.registry,
+            now: inputs.now,
         };
         planning.plan.nodes = finished.report_nodes(machines.reports);
         Ok(planning)

@@ -67,7 +67,7 @@ impl Scheduler<'_> {
                 if is_new && matches!(reader.seen, Some(Seen::Absent)) {
                     continue;
                 }
-                if reader.in_flight && object.change.rollback().is_some() {
+                if reader.in_flight && object.change.rollbacks().next().is_some() {
                     turn.resumed.push(job);
                 }
                 match object.change.after() {

@@ -6,6 +6,7 @@
 
 use crate::advice::Help;
 use crate::provider::scheduled_plan::Job;
+use crate::provider::sensitive::hide_contents_of;
 use crate::provider::{Planned, Rollback};
 use crate::world::Step;
 
@@ -24,6 +25,8 @@ pub struct EarlyJob {
     pub ahead_of: Job,
     /// The steps, in order.
     pub steps: Vec<Step>,
+    /// The steps that undo a part of the job, if that part fails.
+    pub rollback: Option<Rollback>,
     /// See [`super::Protection::advice`].
     pub advice: Option<Help>,
 }
@@ -31,10 +34,18 @@ pub struct EarlyJob {
 impl EarlyJob {
     /// Puts the steps of these jobs before those of a change, where a reviewer sees them.
     pub(crate) fn prepend(jobs: &[EarlyJob], planned: &mut Planned) {
-        let steps = Vec::from_iter(jobs.iter().flat_map(|job| job.steps.iter().cloned()));
-        if let Some(Rollback { covers, .. }) = &mut planned.rollback {
-            *covers = covers.start + steps.len()..covers.end + steps.len();
+        let mut steps = Vec::new();
+        for job in jobs {
+            let rollback = job.rollback.clone().map(|rollback| rollback.after(steps.len()));
+            planned.early_rollbacks.extend(rollback);
+            steps.extend(job.steps.iter().cloned());
         }
+        planned.rollback = planned.rollback.take().map(|rollback| rollback.after(steps.len()));
         planned.steps.splice(..0, steps);
+    }
+
+    /// Marks the content of every file that the job writes as secret.
+    pub(crate) fn hide_contents(&mut self) {
+        hide_contents_of(&mut self.steps, self.rollback.as_mut());
     }
 }

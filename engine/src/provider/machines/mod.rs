@@ -20,7 +20,7 @@ use crate::addr::{ConfigAddr, InstanceAddr};
 use crate::advice::Help;
 use crate::diag::Diagnostic;
 use crate::value::{Text, Value};
-use crate::world::{Host, Look, Step};
+use crate::world::{Host, Look, Query, Step};
 
 pub use apps::{AppForecast, AppMargin, AppOutage, Loss, OutageCause};
 pub use disruption::{
@@ -59,6 +59,10 @@ pub trait Machines: Send + Sync {
         unreachable: &BTreeSet<&Host>,
     ) -> BTreeSet<Host>;
 
+    /// Returns the query that observes a machine, if its reply answers `query` too. A plan sends it
+    /// to each host once.
+    fn observation(&self, query: &Query) -> Option<Query>;
+
     /// Answers [`MachineRollout::survey_request`].
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json;
 
@@ -92,6 +96,8 @@ pub struct PlannedChanges<'a> {
     pub is_renewal_only: bool,
     /// The result of [`Machines::survey`]. Without it, the machines are assumed to be healthy.
     pub survey: Option<&'a Json>,
+    /// The time of the plan, in Unix seconds.
+    pub now: i64,
 }
 
 /// One object of a plan.
