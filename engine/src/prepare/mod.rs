@@ -5,9 +5,11 @@
 //! to need them, and is then made again. Likewise, only a plan that disrupts a node reads that
 //! node's pods, which would take a request for each node of the cluster otherwise.
 
+mod observed_once;
 pub mod offline;
 pub(crate) mod workers;
 
+use self::observed_once::ObservedOnce;
 use self::workers::{WithoutWorkers, find_workers_in_repair, refuse_borrowed_ids};
 use crate::config_graph::ConfigGraph;
 use crate::diag::{Diagnostics, Reported};
@@ -33,7 +35,8 @@ pub async fn prepare(
     diagnostics: &mut Diagnostics,
 ) -> Result<(Planning, Observed), Reported> {
     let earlier_diagnostics = diagnostics.clone();
-    let mut look = WithoutWorkers::new(context.look);
+    let observed_once = ObservedOnce::new(context.look, inputs.registry.machines.as_deref());
+    let mut look = WithoutWorkers::new(&observed_once);
     loop {
         let context = ObserveContext { look: &look, ..context };
         let prepared = observe_and_plan(inputs, config_graph, state, options, context, diagnostics);

@@ -18,7 +18,12 @@ pub(crate) trait NodeRequest: Serialize {
 
 /// Returns the query that sends a request to a host.
 pub(crate) fn ask<R: NodeRequest>(host: &Host, request: &R) -> Ask {
-    steps::ask(host, Query::Api { request: envelope(json!({ R::NAME: request })) })
+    steps::ask(host, query(request))
+}
+
+/// Like [`ask`], for any host.
+pub(crate) fn query<R: NodeRequest>(request: &R) -> Query {
+    Query::Api { request: envelope(json!({ R::NAME: request })) }
 }
 
 /// Returns the operation that runs a request. `what` describes it in a plan.

@@ -8,7 +8,6 @@ use crate::kube_formats::container::Container;
 use crate::kube_formats::fields::Fields;
 use crate::kube_formats::kubeadm_config::Settings;
 use crate::kube_formats::version::minor_of;
-use crate::kubeadm::api::request;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
@@ -38,11 +37,11 @@ impl NodeInspection {
             address: address.map(str::to_owned),
             settings: Some(Versions { recorded: declared.clone(), wanted: declared.clone() }),
         };
-        let query = request::ask(host, &request()).query;
-        let replies = look.ask(host, vec![query]).await;
+        let queries = request().with_health(host).into_iter().map(|ask| ask.query);
+        let replies = look.ask(host, queries.collect()).await;
         let replies =
             replies.map_err(|error| format!("it cannot be reached ({})", error.detail))?;
-        let reading = replies.first().and_then(Reading::of).ok_or("it could not be read")?;
+        let reading = Reading::with_health(&replies).ok_or("it could not be read")?;
         if !reading.is_set_up {
             return Err("kubeadm has not set up the host at its address".to_owned());
         }

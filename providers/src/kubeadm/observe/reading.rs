@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::world::{Query, Reply, WantContent, WorldError};
+use quorate_engine::world::{Ask, Host, Query, Reply, WantContent, WorldError};
 use quorate_transport::services::Caller;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::addons;
 use super::condition::{RunningNode, UpgradeProgress};
-use super::health::{self, PartReadiness, Parts, Purpose, UnfinishedChanges, probes};
+use super::health::{self, NodeHealth, PartReadiness, Parts, UnfinishedChanges, probes};
 use super::in_effect::{self, Expected, Outdated};
 use super::other_pods::{self, OtherPods};
 use crate::kube_formats::container::Container;
@@ -22,7 +22,7 @@ use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
 use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
 use crate::kube_formats::release::CERTIFICATES_DIR;
 use crate::kubeadm::api::client;
-use crate::kubeadm::api::request::NodeRequest;
+use crate::kubeadm::api::request::{self, NodeRequest};
 use crate::kubeadm::api::response::object_in;
 use crate::kubeadm::commands::backup::COMMITMENT;
 use crate::kubeadm::commands::binaries::{self, FileDigests};
@@ -78,8 +78,11 @@ pub(crate) struct Versions<T> {
 pub(crate) struct Reading {
     /// True once kubeadm has made the host a node.
     pub is_set_up: bool,
+    /// True if its API server is ready. Only [`Reading::with_health`] knows that.
+    #[serde(skip)]
     pub is_ready: bool,
-    /// The parts of its health that are not known to work.
+    /// The parts of its health that are not known to work, likewise.
+    #[serde(skip)]
     pub excused: Parts,
     pub has_ca_key: bool,
     pub kubeadm_version: Option<String>,
@@ -145,6 +148,11 @@ impl ReadingRequest {
         self.settings.as_ref()?.wanted.managed_encryption_file()
     }
 
+    /// Returns this request, and the observation of the host's health that a plan shares.
+    pub(crate) fn with_health(&self, host: &Host) -> Vec<Ask> {
+        vec![request::ask(host, self), health::ask(host)]
+    }
+
     /// Reads the host.
     ///
     /// # Errors
@@ -152,16 +160,12 @@ impl ReadingRequest {
     pub(crate) async fn answer(&self, caller: &Caller) -> Result<Reply, WorldError> {
         let mut reading = self.read_files(caller).await?;
         if let Some(settings) = &self.settings {
-            let (generated, files, config_maps, health, addons) = tokio::try_join!(
+            let (generated, files, config_maps, addons) = tokio::try_join!(
                 self.generate(caller, settings, &reading),
                 digests(caller, settings),
                 config_maps(caller, &reading),
-                Box::pin(health::observe(caller, Purpose::OneNode)),
                 addons_version(caller, &settings.wanted, &reading),
             )?;
-            reading.is_ready =
-                reading.version.is_some() && health.api_server == Some(PartReadiness::Ready);
-            reading.excused = health.excused();
             reading = Reading { generated, files, config_maps, addons, ..reading };
             if reading.is_set_up {
                 reading.add_effects(caller, settings).await?;
@@ -303,6 +307,14 @@ impl Reading {
     pub fn of(reply: &Reply) -> Option<Reading> {
         let Reply::Message(bytes) = reply else { return None };
         serde_json::from_slice(bytes).ok()
+    }
+
+    /// Decodes the replies to [`ReadingRequest::with_health`].
+    pub fn with_health(replies: &[Reply]) -> Option<Reading> {
+        let [reading, health] = replies else { return None };
+        let (reading, health) = (Reading::of(reading)?, NodeHealth::of(health)?);
+        let is_ready = reading.version.is_some() && health.api_server == Some(PartReadiness::Ready);
+        Some(Reading { is_ready, excused: health.excused(), ..reading })
     }
 
     /// Returns `None` unless the host is a node.

@@ -35,7 +35,7 @@ use quorate_engine::provider::machines::{
     Disruption, MachineRollout, Machines, NodeReport, ObjectChange, PlannedChanges, Worker,
 };
 use quorate_engine::value::{Text, Value};
-use quorate_engine::world::{Host, Look, NodeEffect, Op, Step};
+use quorate_engine::world::{Host, Look, NodeEffect, Op, Query, Step};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -49,7 +49,7 @@ use self::turns::KubernetesRollout;
 use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::checks::{drop_ins, kubelet_certificates};
-use crate::kubeadm::observe::health::NodeState;
+use crate::kubeadm::observe::health::{self, NodeState};
 use crate::kubeadm::resource::{manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
@@ -119,6 +119,10 @@ impl Machines for RollingMachines {
             hosts.extend(in_repair::workers_in_repair(look, &cluster).await);
         }
         hosts
+    }
+
+    fn observation(&self, query: &Query) -> Option<Query> {
+        health::shared_query(query)
     }
 
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {

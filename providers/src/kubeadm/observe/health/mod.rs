@@ -18,7 +18,7 @@ mod unready_node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_engine::world::{Ask, Host, Reply};
+use quorate_engine::world::{Ask, Host, Query, Reply};
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 use time::OffsetDateTime;
@@ -30,7 +30,7 @@ use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::ANONYMOUS_PROBES;
 use crate::kubeadm::spec::paths::ADMIN_CONF;
 
-pub(crate) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose, observe};
+pub(crate) use self::observe::{CONTROLLER_MANAGER_CONF, Purpose};
 pub(crate) use self::state::NodeSigns;
 pub use self::state::NodeState;
 pub use self::unfinished::UnfinishedChanges;
@@ -245,6 +245,15 @@ pub struct NodeHealth {
 /// Observes a node. See [`NodeHealth::of`].
 pub fn ask(host: &Host) -> Ask {
     request::ask(host, &Purpose::OneNode)
+}
+
+/// Returns the query of [`ask`], if its reply answers `query` too. A gate needs a new one.
+pub(crate) fn shared_query(query: &Query) -> Option<Query> {
+    let Query::Api { request } = query else { return None };
+    match request::of_kind(request)? {
+        Purpose::Cluster | Purpose::OneNode => Some(request::query(&Purpose::OneNode)),
+        Purpose::Gate => None,
+    }
 }
 
 impl NodeHealth {

@@ -88,7 +88,7 @@ struct Observer {
 ///
 /// # Errors
 /// Fails if the host is unreachable.
-pub(crate) async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHealth, WorldError> {
+async fn observe(caller: &Caller, purpose: Purpose) -> Result<NodeHealth, WorldError> {
     if purpose == Purpose::Gate {
         tokio::time::sleep(GATE_PAUSE).await;
     }
@@ -289,7 +289,7 @@ impl Observer {
     /// its kubeconfig. kubeadm only guesses at the cause, and the kubelet has logged it.
     async fn kubelet_of_failed_join(&self) -> Result<Option<PartVerdict>, WorldError> {
         let has_failed_join = !self.kubelet_settings.is_empty() && !self.has_bootstrapped;
-        if self.purpose != Purpose::Cluster || !has_failed_join {
+        if self.purpose == Purpose::Gate || !has_failed_join {
             return Ok(None);
         }
         Ok(Some(self.kubelet().await?).filter(|verdict| verdict.readiness.failure().is_some()))

@@ -35,7 +35,6 @@ use self::versions::WantedVersions;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::kube_formats::version::minor_of;
-use crate::kubeadm::api::request;
 use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
 use crate::kubeadm::observe::drift::{self, NodeDrift};
 use crate::kubeadm::observe::health::NodeState;
@@ -202,14 +201,13 @@ impl Resource for KubeadmNode {
         if !runs_kubernetes(&host) {
             return Vec::new();
         }
-        let request = refresh_request(attrs);
-        request.map(|request| request::ask(&host, &request)).into_iter().collect()
+        refresh_request(attrs).map(|request| request.with_health(&host)).unwrap_or_default()
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
         let unchanged = attrs::with(attrs, [NodeAttrs::queried(None)]);
         let Some(request) = refresh_request(attrs) else { return Seen::Present(unchanged) };
-        let Some(reading) = replies.first().and_then(Reading::of) else {
+        let Some(reading) = Reading::with_health(replies) else {
             return Seen::Present(unchanged);
         };
         let (drift, condition) = drift::of(&request, &reading);
