@@ -39,6 +39,12 @@ fn kubernetes_modules_import_only_lower_layers() {
 }
 
 #[test]
+fn kubernetes_resources_import_only_lower_layers() {
+    let layers = "readiness external_etcd cluster join node_config manifest user";
+    assert_layers("providers", &["kubeadm", "resource"], layers);
+}
+
+#[test]
 fn operations_import_only_earlier_ones() {
     let layers =
         "backup state_copies contents adopt health restore defrag rolling clients registry";

@@ -7,20 +7,16 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use quorate_engine::advice::{Quorate, Scope, help};
+use quorate_engine::provider::WaitStatus;
 use quorate_engine::provider::host_checks::Proposed;
-use quorate_engine::provider::{Refusal, WaitStatus};
-use quorate_engine::value::Value;
 use quorate_engine::world::{Host, Op, Query, Reply, Requirement, Step, WantContent};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::ControlPlaneAttrs;
 use crate::host::facts::Facts;
 use crate::host::readiness::{Readiness, port_conflict};
 use crate::host::startup::starts_runtime;
 use crate::host::steps;
 use crate::kube_formats::version::KubernetesVersion;
-use crate::kubeadm::commands::node::Options;
-use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::version::release_of;
 use crate::kubelet::readiness::{NO_CGROUP_V1, outdated_runtime, runtime_problem, swap_problem};
@@ -28,7 +24,7 @@ use crate::kubelet::readiness::{NO_CGROUP_V1, outdated_runtime, runtime_problem,
 const IP_FORWARD: &str = "/proc/sys/net/ipv4/ip_forward";
 /// The port of every API server.
 pub const API_SERVER_PORT: u16 = 6443;
-const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
+pub(super) const DEFAULT_REPOSITORY: &str = "registry.k8s.io";
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// What the settings of a cluster require of a host that is to become its node.
@@ -44,13 +40,13 @@ pub struct NewNode {
     pub has_own_files: bool,
     /// The fingerprints of the CAs that a new cluster may find on it.
     pub(crate) confirmed_cas: Vec<String>,
-    binaries: BinarySource,
-    waived: Vec<WaivableCheck>,
+    pub(super) binaries: BinarySource,
+    pub(super) waived: Vec<WaivableCheck>,
 }
 
 /// Who installs kubeadm, kubelet and kubectl.
 #[derive(Clone, Serialize, Deserialize)]
-enum BinarySource {
+pub(super) enum BinarySource {
     /// The steps before the gate install this version.
     Quorate(String),
     /// The operator does. kubeadm must have the minor version of the cluster, if that is given.
@@ -173,62 +169,6 @@ impl NewNode {
             binaries: BinarySource::Quorate(version.to_owned()),
             waived: Vec::new(),
         }
-    }
-
-    /// Returns the node `name` of a `kubeadm_cluster` that runs `cluster_version`.
-    ///
-    /// # Errors
-    /// Fails if its settings are unknown or invalid.
-    pub fn of(
-        cluster: &Value,
-        name: &str,
-        cluster_version: Option<String>,
-    ) -> Result<NewNode, Refusal> {
-        let nodes = ControlPlaneAttrs::of(cluster).nodes().unwrap_or_default();
-        let is_control_plane = nodes.contains_key(name);
-        let binaries = match ControlPlaneAttrs::of(cluster).kubernetes_version() {
-            Some(version) => BinarySource::Quorate(version),
-            None if is_control_plane => BinarySource::Operator { cluster_version },
-            // A worker may be older than the control plane.
-            None => BinarySource::Operator { cluster_version: None },
-        };
-        let options = Options::read(cluster)?;
-        let declared = Declared::known(cluster)?;
-        let kubelet = declared.kubelet_fields();
-        let is_off = |field: &str| kubelet.get(field).is_some_and(|value| value == "false");
-        let mut addresses = nodes.values().filter_map(|node| node.address.as_ref());
-        let waivers = [
-            // The runtime may be one that Quorate does not detect.
-            (WaivableCheck::Runtime, Options::of(cluster).cri_socket().is_some()),
-            (WaivableCheck::Runtime, options.ignores("CRI")),
-            (WaivableCheck::Cpus, options.ignores("NumCPU")),
-            (WaivableCheck::Memory, options.ignores("Mem")),
-            (WaivableCheck::Swap, is_off("failSwapOn")),
-            (WaivableCheck::CgroupsOfKubelet, is_off("failCgroupV1")),
-            // kubeadm does not read that setting (k8s.io/system-validators: `CgroupsValidator`).
-            (WaivableCheck::CgroupsOfKubeadm, options.ignores("SystemVerification")),
-            (
-                WaivableCheck::Forwarding,
-                options.ignores("FileContent--proc-sys-net-ipv4-ip_forward"),
-            ),
-            // Whether kubeadm needs it with IPv6 depends on its version and on the subnets.
-            (WaivableCheck::Forwarding, addresses.any(|address| address.contains(':'))),
-            (WaivableCheck::Port, options.ignores("Port-6443")),
-            (WaivableCheck::EtcdVersion, options.ignores("ExternalEtcdVersion")),
-        ];
-        let waived = waivers.into_iter().filter(|(_, is_waived)| *is_waived);
-        let repository = declared.cluster_fields().remove("imageRepository");
-        Ok(NewNode {
-            is_control_plane,
-            address: nodes.get(name).and_then(|node| node.address.clone()),
-            image_repository: repository.unwrap_or_else(|| DEFAULT_REPOSITORY.to_owned()),
-            has_own_files: false,
-            confirmed_cas: ControlPlaneAttrs::of(cluster)
-                .existing_ca_fingerprints()
-                .unwrap_or_default(),
-            binaries,
-            waived: waived.map(|(check, _)| check).collect(),
-        })
     }
 
     /// Follows the `kubelet_version` of the node's pool.

@@ -6,6 +6,7 @@ pub(crate) mod component;
 pub(crate) mod declared;
 pub(crate) mod declared_file;
 pub(crate) mod emulation;
+pub(crate) mod emulation_rules;
 pub mod encryption_config;
 pub(crate) mod etcd_endpoints;
 pub(crate) mod keys;

@@ -10,9 +10,9 @@ use quorate_engine::world::{Look, Reply};
 
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::resource::cluster;
-use crate::kubeadm::resource::node_config::soak::enabled_in;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::emulation_rules::enabled_in;
 
 const METRIC: &str = "kubernetes_feature_enabled{";
 

@@ -16,10 +16,9 @@ use super::ClusterWait;
 use crate::host::steps;
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::commands::node::{self, Options};
-use crate::kubeadm::resource::node_config;
 use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
-use crate::kubeadm::turn::restart;
+use crate::kubeadm::turn::{crash, restart};
 use crate::kubelet::failure_log;
 use crate::tls::{LEAF_LIFETIME, random_hex};
 
@@ -144,7 +143,7 @@ pub(super) fn api_server_status(step: &Step, replies: &[Reply]) -> WaitStatus {
     let [process, _, log @ ..] = replies else {
         return WaitStatus::Pending("the host's reply is incomplete".to_owned());
     };
-    match node_config::unless_crashing(restart::has_started(&replies[..2]), process, log) {
+    match crash::unless_crashing(restart::has_started(&replies[..2]), process, log) {
         // There is nothing to roll back, and the next start may work, as after a timeout of etcd.
         WaitStatus::Failed(why) => WaitStatus::Failing(why),
         // Until it is ready, the kubelet logs only that it cannot reach it.

@@ -16,6 +16,7 @@ pub(crate) mod encryption;
 mod fixed_settings;
 mod init;
 mod missing_nodes;
+mod new_node;
 mod plan;
 mod unused_etcd;
 

@@ -31,10 +31,10 @@ use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::observe::capture::{
     self, CaptureRequest, CaptureSummary, CaptureVerdict, ObservedNode,
 };
-use crate::kubeadm::resource::node_config::soak;
 use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::emulation_rules;
 use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
 use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::paths::INIT_CONFIG;
@@ -291,7 +291,7 @@ impl ClusterCase<'_> {
         if let Some(emulation) = &emulation
             && !is_rebuild
         {
-            return Err(soak::new_cluster(emulation));
+            return Err(emulation_rules::new_cluster(emulation));
         }
         let facts = facts(self.request.config, name);
         let version = initial_version(self.request.config, self.prior, name);
@@ -544,7 +544,7 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
         release_of(&version)?;
     }
     Declared::check(config)?;
-    soak::check_config(config)?;
+    emulation_rules::check_config(config)?;
     Declared::of(config)?
         .check_kubelet_fields(declared_version(config).as_deref().and_then(minor_of))
 }

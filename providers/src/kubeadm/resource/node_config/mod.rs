@@ -49,8 +49,6 @@ use crate::kubeadm::spec::registration::KubeletFlags;
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::{attrs, import_id, rules};
 
-pub(crate) use self::waits::unless_crashing;
-
 /// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
 /// plan whatever is not a renewal.
 const RENEW_ONLY: &str = "renew_only";

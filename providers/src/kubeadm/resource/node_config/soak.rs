@@ -6,23 +6,14 @@
 
 use std::collections::BTreeMap;
 
-use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
-use quorate_engine::value::Value;
 use quorate_engine::world::{NodeEffect, ReleaseSwitch, Step};
 
 use super::versions::NodeVersions;
-use crate::attrs;
-use crate::attrs::typed::Names;
-use crate::kube_formats::version::minor_of;
 use crate::kubeadm::spec::component::Component;
-use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs};
-use crate::kubeadm::spec::emulation::{Emulation, EmulationAttrs, FLAG};
+use crate::kubeadm::spec::emulation::Emulation;
+use crate::kubeadm::spec::emulation_rules::refusal;
 use crate::kubeadm::spec::version::{has_later_minor, is_behind};
-
-/// An API server reports its emulation from 1.33 on, and a rollback relies on that.
-const OLDEST_EMULATED_MINOR: u32 = 32;
-const ATTRIBUTE: &str = Names::<EmulationAttrs>::emulating_version;
 
 /// What the components of a node emulate, before and after a change.
 #[derive(Default)]
@@ -100,69 +91,6 @@ pub(crate) fn starts_emulation(step: &Step) -> bool {
     release_switch(step).is_some_and(|switch| switch.emulated.is_some())
 }
 
-/// Refuses a configuration whose two releases or whose flags allow no emulation.
-pub(crate) fn check_config(config: &Value) -> Result<(), Refusal> {
-    let Some(Emulation { release, emulated }) = Emulation::declared(config) else { return Ok(()) };
-    let Some((new, old)) = minor_of(&release).zip(minor_of(&emulated)) else {
-        return Err(attrs::invalid(ATTRIBUTE, format!("{release:?} is not a release.")));
-    };
-    if new.checked_sub(old) != Some(1) {
-        let detail = format!("Kubernetes {release} cannot emulate {emulated}.");
-        let help = "Set `emulated_version` to the release that the cluster runs, and \
-                    `kubernetes_version` to one of the next minor version. A patch release needs \
-                    no `emulated_version`.";
-        return Err(refusal("Invalid emulated version", detail, help));
-    }
-    if old < OLDEST_EMULATED_MINOR {
-        let detail =
-            format!("Quorate emulates 1.{OLDEST_EMULATED_MINOR} or later, and not {emulated}.");
-        let help = "Remove `emulated_version`, and upgrade in one step.";
-        return Err(refusal("Invalid emulated version", detail, help));
-    }
-    let Some(conflict) = conflicting_flag(&Declared::of(config)?) else { return Ok(()) };
-    let error = Diagnostic::error("Flag conflicts with the emulated version", conflict)
-        .help("Remove it and apply, before you set `emulated_version`. Or upgrade in one step.");
-    Err(Refusal::of(Names::<DeclaredAttrs>::cluster_configuration, error))
-}
-
-fn conflicting_flag(declared: &Declared) -> Option<String> {
-    let fields = declared.cluster_fields();
-    for section in Component::ALL.map(Component::section) {
-        let flag = |name: &str| fields.get(&format!("{section}.extraArgs.{name}"));
-        if flag(FLAG).is_some() {
-            return Some(format!("`{section}.extraArgs` has {FLAG}, which Quorate sets itself."));
-        }
-        // An alpha API has no compatibility between releases, also with emulation.
-        let enabled = flag("runtime-config").into_iter().flat_map(|list| enabled_in(list));
-        let mut alpha = enabled.filter(|api| api.contains("alpha") || *api == "api/all");
-        if let Some(api) = alpha.next() {
-            return Some(format!(
-                "runtime-config enables {api}, and alpha APIs cannot be emulated."
-            ));
-        }
-    }
-    None
-}
-
-/// Returns the names that a list such as `a=true,b=false,c` turns on.
-pub(crate) fn enabled_in(list: &str) -> impl Iterator<Item = &str> {
-    list.split(',').filter_map(|entry| {
-        let (name, value) = entry.split_once('=').unwrap_or((entry, "true"));
-        // (Go, `strconv.ParseBool`)
-        let is_off = ["false", "f", "0"].contains(&value.trim().to_lowercase().as_str());
-        (!is_off).then_some(name.trim())
-    })
-}
-
-/// Refuses an emulation for a cluster that does not exist yet.
-pub(crate) fn new_cluster(emulation: &Emulation) -> Refusal {
-    let detail = format!(
-        "`emulated_version` is for an upgrade from {}, and this cluster is new. Nothing was changed.",
-        emulation.emulated
-    );
-    refusal("A new cluster cannot emulate a release", detail, "Remove `emulated_version`.")
-}
-
 /// Refuses an emulation or a rollback that the control plane node `name` cannot get. `wanted` is
 /// the version that it should behave like.
 pub(super) fn check_node(
@@ -224,8 +152,4 @@ fn too_late(name: &str, evidence: &str, declared: Option<&Emulation>) -> Refusal
          snapshot: see docs/upgrade-kubernetes.md, \"Roll back an upgrade\"."
     );
     refusal("Kubernetes can no longer be rolled back", detail, &help)
-}
-
-fn refusal(summary: &'static str, detail: String, help: &str) -> Refusal {
-    Refusal::of(ATTRIBUTE, Diagnostic::error(summary, detail).help(help.to_owned()))
 }
