@@ -152,6 +152,18 @@ impl Kubernetes {
         self.registered().filter_map(|(_, node)| node.api_server_version.as_ref())
     }
 
+    /// Returns the ready mirror pod of a component. Its image has the version of the API server.
+    fn mirror_pod(&self, pod: &str) -> Option<Json> {
+        let (name, _) = PORTS.into_iter().find(|(name, _)| pod.starts_with(name))?;
+        let node = self.nodes.values().find(|node| pod == format!("{name}-{}", node.name));
+        let version = node.and_then(|node| node.api_server_version.as_ref());
+        let image = version.map(|version| format!("registry.k8s.io/{name}:v{version}"));
+        Some(json!({
+            "spec": { "containers": [{ "name": name, "image": image }] },
+            "status": { "containerStatuses": [{ "name": name, "ready": true }] },
+        }))
+    }
+
     /// Returns the minor versions that those behave like.
     pub(super) fn effective_minors(&self) -> impl Iterator<Item = u32> {
         self.registered().filter_map(|(_, node)| node.effective_minor)
@@ -357,9 +369,7 @@ impl Inner {
             [name, "clusterroles", ..] => self.kubernetes.objects.cluster_role(name),
             [name, "leases", ..] => Some(self.lease(name)),
             // Only a pod that passes its probes is read.
-            [pod, "pods", ..] => {
-                PORTS.iter().find(|(name, _)| pod.starts_with(name)).map(ready_pod)
-            }
+            [pod, "pods", ..] => self.kubernetes.mirror_pod(pod),
             [name, kind, ..] => {
                 self.kubernetes.objects.applied.get(&format!("{kind}/{name}")).cloned()
             }
@@ -482,10 +492,6 @@ fn node_object(name: &str, (status, message): (&str, &str), has_disk_pressure: b
 fn kube_proxy(version: &str) -> Json {
     let container = json!({ "image": format!("registry.k8s.io/kube-proxy:v{version}") });
     json!({ "spec": { "template": { "spec": { "containers": [container] } } } })
-}
-
-fn ready_pod((name, _): &(&str, u16)) -> Json {
-    json!({ "status": { "containerStatuses": [{ "name": name, "ready": true }] } })
 }
 
 pub(super) fn response(status: u16, object: &Json) -> Reply {

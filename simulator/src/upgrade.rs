@@ -86,6 +86,12 @@ impl Inner {
         arguments: &[&str],
     ) {
         let version = version_of(world, path).expect("kubeadm is staged");
+        if let ["init", "phase", "control-plane", phase, ..] = arguments {
+            self.before_new_manifest(world, &version);
+            self.run_kubeadm(host, world, arguments);
+            let [name, ..] = COMPONENTS.into_iter().find(|[.., known]| known == phase).unwrap();
+            return self.break_if_asked(host, world, name);
+        }
         let ["upgrade", subcommand, options @ ..] = arguments else {
             return self.run_kubeadm(host, world, arguments);
         };
@@ -105,10 +111,7 @@ impl Inner {
         assert_eq!(*recorded, format!("v{version}"), "the ConfigMap has another version");
         if world.text("/etc/kubernetes/admin.conf").is_some() {
             if !skips("control-plane") {
-                let ends_soak = world.text(API_SERVER).and_then(emulated_minor).is_some();
-                if ends_soak {
-                    self.kubernetes.stored_minor = minor(&version);
-                }
+                self.before_new_manifest(world, &version);
                 self.upgrade_components(host, world);
             }
             self.kubernetes.observe(host, world);
@@ -135,10 +138,22 @@ impl Inner {
         for [name, section, _] in COMPONENTS {
             let path = manifest_path(name);
             assert!(world.text(&path).is_some_and(|text| !text.is_empty()), "{path} is damaged");
-            let mut manifest = config.manifest(name, section);
-            if self.kubernetes.broken_by_upgrade.contains(&(host.to_owned(), name)) {
-                manifest += "# broken\n";
-            }
+            kubeadm::write(world, &path, config.manifest(name, section));
+            self.break_if_asked(host, world, name);
+        }
+    }
+
+    /// An API server that loses its emulation stores objects that the old release cannot read.
+    fn before_new_manifest(&mut self, world: &World, version: &str) {
+        if world.text(API_SERVER).and_then(emulated_minor).is_some() {
+            self.kubernetes.stored_minor = minor(version);
+        }
+    }
+
+    fn break_if_asked(&self, host: &str, world: &mut World, name: &'static str) {
+        if self.kubernetes.broken_by_upgrade.contains(&(host.to_owned(), name)) {
+            let path = manifest_path(name);
+            let manifest = format!("{}broken: true\n", world.text(&path).unwrap());
             kubeadm::write(world, &path, manifest);
         }
     }

@@ -22,15 +22,12 @@ const COMPONENTS: &str = "pidof kube-apiserver; find /etc/kubernetes/manifests -
 const KUBELET_VERSION: &str = "/proc/$(systemctl show -p MainPID --value kubelet)/exe --version";
 
 impl Apply {
-    /// Waits until `kubeadm upgrade` has replaced the manifest of a component.
+    /// Waits until the upgrade has replaced the manifest of a component.
     fn run_until_replaced(&mut self, host: &str, component: &str) {
         let manifest = format!("hosts/{host}/root/etc/kubernetes/manifests/{component}.yaml");
         let manifest = Path::new(&lab::env("LAB_DIR")).join(manifest);
         let image = format!("{component}:v{}", new_version());
-        self.run_until(|_| {
-            let is_new = fs::read_to_string(&manifest).is_ok_and(|text| text.contains(&image));
-            is_new && lab::succeeds_on(host, "pidof kubeadm")
-        });
+        self.run_until(|_| fs::read_to_string(&manifest).is_ok_and(|text| text.contains(&image)));
     }
 }
 

@@ -10,6 +10,8 @@ use quorate_engine::world::{Ask, Host, Reply};
 use crate::kubeadm::api::client::{self, ApiRoute};
 use crate::kubeadm::api::response::{object_in, why_unusable};
 use crate::kubeadm::spec::declared::Declared;
+use crate::kubeadm::spec::emulation::release_of_image;
+use crate::kubeadm::spec::paths::API_SERVER;
 use crate::kubeadm::spec::version::{is_behind, reported_version};
 
 /// Reads kube-proxy through a control plane node, unless it is not kubeadm's.
@@ -42,4 +44,20 @@ pub(crate) fn status(reply: &Reply, wanted: &str) -> WaitStatus {
                 kube-system -l component=kube-apiserver`, and delete the Node object of a machine \
                 that is gone.";
     WaitStatus::Advised(Box::new(WaitStatus::Failed(why)), help.into())
+}
+
+/// Reads the mirror pod of a node's API server, by whose image kubeadm tells that node's version.
+pub(crate) fn ask_mirror_pod(host: &Host, node: &str) -> Ask {
+    let path = format!("/api/v1/namespaces/kube-system/pods/{API_SERVER}-{node}");
+    client::get(host, ApiRoute::Own, &path)
+}
+
+/// Judges a reply to [`ask_mirror_pod`].
+pub(crate) fn mirror_pod_status(reply: &Reply, wanted: &str) -> WaitStatus {
+    let Some(pod) = object_in(reply) else { return WaitStatus::Pending(why_unusable(reply)) };
+    let image = pod["spec"]["containers"][0]["image"].as_str();
+    if image.and_then(release_of_image) == Some(wanted) {
+        return WaitStatus::Met;
+    }
+    WaitStatus::Pending("its mirror pod has the previous image".to_owned())
 }

@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use super::effect::SettingsEffect;
-use super::health::{NodePart, NodeSigns, NodeState, Parts};
+use super::health::{NodePart, NodeSigns, NodeState, Parts, probes};
 use crate::attrs::typed::record;
 use crate::kubeadm::commands::binaries;
+use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 
 record! {
@@ -53,6 +54,14 @@ record! {
         rejection: Option<String>,
         obstacle: Option<String>,
         effect: SettingsEffect,
+    }
+}
+
+impl RunningNode {
+    /// Returns where a component listens. One without a manifest has its default.
+    pub fn listener(&self, component: Component) -> String {
+        let current = self.listeners.get(component.name()).cloned();
+        current.unwrap_or_else(|| probes::listener(component, |_| None))
     }
 }
 

@@ -23,7 +23,6 @@ mod soak;
 pub mod survey;
 pub mod turns;
 mod upgrade;
-mod upgrade_state;
 mod users;
 mod workers;
 mod workload;

@@ -13,7 +13,7 @@ use quorate_engine::provider::machines::{
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
-use super::{kind, upgrade_state};
+use super::{kind, upgrade};
 use crate::attrs;
 use crate::kubeadm::commands::node::sets_up_node;
 use crate::kubeadm::observe::health::NodeState;
@@ -70,7 +70,7 @@ pub(super) fn waiting_upgrade(
         Some(PartUpgrade { part: UpgradedPart::ControlPlane, from, to, state: state.clone() })
     };
     let upgrade = of_control_plane(&versions.components)
-        .or_else(|| upgrade_state::of_kubelet(object.before?, &wanted, state))
+        .or_else(|| upgrade::state::of_kubelet(object.before?, &wanted, state))
         // The add-ons are upgraded with the components of a node.
         .or_else(|| of_control_plane(&versions.addons))?;
     let action = NodeAction::Upgrade(upgrade);

@@ -6,7 +6,7 @@
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::{ObjectChange, Protection};
 
-use super::upgrade::NodeUpgrade;
+use super::upgrade::node::NodeUpgrade;
 use super::{NodePlanner, kind};
 use crate::kubeadm::resource::node_config;
 use crate::kubeadm::resource::node_config::soak::release_switch;

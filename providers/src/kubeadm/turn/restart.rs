@@ -29,6 +29,8 @@ pub(crate) enum RestartWait {
     Ready,
     /// The processes are newer than their manifests.
     Replaced,
+    /// No API server runs that is older than its manifest.
+    PreviousExited,
 }
 
 /// Returns the steps that set `--etcd-servers` on `host`, one of the control plane `nodes`, and
@@ -145,6 +147,13 @@ pub fn until_ready(host: &Host) -> Step {
     wait(host, RestartWait::Ready, "the API server is ready", asks)
 }
 
+/// Waits until the API server from before a change of its manifest has exited.
+pub(crate) fn until_previous_has_exited(host: &Host) -> Step {
+    let newer = node::process_since(host, &[API_SERVER], Some(MANIFEST));
+    let asks = vec![node::process(host, &[API_SERVER]), newer];
+    wait(host, RestartWait::PreviousExited, "the previous API server has exited", asks)
+}
+
 fn wait(host: &Host, condition: RestartWait, what: &str, asks: Vec<Ask>) -> Step {
     let condition = condition.into();
     let what = what.to_owned();
@@ -172,6 +181,12 @@ pub(crate) fn status(wait: RestartWait, replies: &[Reply]) -> WaitStatus {
         (RestartWait::Replaced, _) => {
             WaitStatus::Pending("the kubelet has not started all".to_owned())
         }
+        (RestartWait::PreviousExited, [Reply::Processes(all), Reply::Processes(newer)])
+            if all.iter().all(|pid| newer.contains(pid)) =>
+        {
+            WaitStatus::Met
+        }
+        (RestartWait::PreviousExited, _) => WaitStatus::Pending("it is shutting down".to_owned()),
         (RestartWait::Ready, _) => has_started(replies),
     }
 }
@@ -227,6 +242,20 @@ mod tests {
         for (pids, status, is_met) in [(1, 200, true), (1, 403, false), (0, 200, false)] {
             let found = awaited(&wait, &[Reply::Processes(vec![7; pids]), http(status)]);
             assert_eq!(found == WaitStatus::Met, is_met, "{pids} {status}");
+        }
+    }
+
+    #[test]
+    fn previous_api_server_has_exited_once_every_process_is_newer_than_the_manifest() {
+        let wait = until_previous_has_exited(&host("a"));
+        for (all, newer, is_met) in [
+            (vec![7], vec![], false),
+            (vec![7, 8], vec![8], false),
+            (vec![], vec![], true),
+            (vec![8], vec![8], true),
+        ] {
+            let replies = [Reply::Processes(all), Reply::Processes(newer)];
+            assert_eq!(awaited(&wait, &replies) == WaitStatus::Met, is_met, "{replies:?}");
         }
     }
 

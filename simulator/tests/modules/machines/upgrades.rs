@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_engine::scope::{Goal, PlanOptions};
-use quorate_engine::world::{Op, Reply};
+use quorate_engine::world::{Op, Query, Reply};
 use quorate_simulator::API_SERVER;
 use quorate_transport::fake::HostFault;
 use tokio::sync::OnceCell;
@@ -22,8 +22,8 @@ pub(super) const NEW: &str = "1.35.0";
 pub(super) const NODES: [&str; 4] = ["cp0", "cp1", "worker0", "worker1"];
 pub(super) const SCHEDULER: &str = "/etc/kubernetes/manifests/kube-scheduler.yaml";
 const POSTPONED: &str = "Kubernetes upgrade is postponed";
-/// A part of the command that upgrades the components.
-const KUBEADM_UPGRADE: &str = "--certificate-renewal";
+/// A part of the command that upgrades the API server.
+const KUBEADM_UPGRADE: &str = "v1.35.0/kubeadm init phase control-plane apiserver";
 
 pub(super) fn at(version: &str) -> String {
     let inputs = format!(
@@ -138,10 +138,23 @@ async fn raised_version_upgrades_the_cluster_in_one_apply() {
 
     cluster.assert_at(NEW, &NODES);
     // kubeadm's own health checks fail without a CNI.
-    assert_eq!(cluster.runs_of("cp0", "-errors=ControlPlaneNodesReady,CreateJob"), 1);
+    assert_eq!(cluster.runs_of("cp0", "--yes --ignore-preflight-errors=ControlPlane"), 1);
     assert_contains(&manifest, "--encryption-provider-config");
     assert_eq!(read(&cluster.host("cp1"), API_SERVER), manifest.replace(OLD, NEW));
     assert_eq!(cluster.bench.plan(&at(NEW)).await.changes, NONE);
+}
+
+/// The refresh, the checks and the survey of an upgrade each ask for a node's health.
+#[tokio::test(start_paused = true)]
+async fn plan_observes_each_machine_once() {
+    let cluster = Cluster::before_upgrade().await;
+    for node in NODES {
+        cluster.host(node).world().queries.clear();
+    }
+    cluster.bench.plan(&at(NEW)).await;
+    let is_health = |query: &&Query| format!("{query:?}").contains(":10248/healthz");
+    let count = |node| cluster.host(node).world().queries.iter().filter(is_health).count();
+    assert_eq!(NODES.map(count), [1; 4]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -216,6 +229,38 @@ async fn old_version_can_be_set_again_until_a_node_has_finished() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_an_api_server_that_has_never_served_is_rolled_back() {
+    for (broken, version) in [("kube-apiserver", OLD), ("kube-scheduler", NEW)] {
+        let cluster = Cluster::failed_at("cp0", broken).await;
+        assert_contains(&read(&cluster.host("cp0"), API_SERVER), version);
+        assert_contains(&read(&cluster.host("cp0"), SCHEDULER), version);
+        assert!(cluster.simulation.api_servers().into_values().all(|serves| serves));
+        let recorded = &cluster.simulation.config_maps().cluster["kubernetesVersion"];
+        assert_eq!(*recorded, format!("v{OLD}"));
+        cluster.resume_upgrade().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn retry_saves_a_snapshot_until_the_new_release_has_served() {
+    for (broken, saves) in [("kube-apiserver", true), ("kube-scheduler", false)] {
+        let cluster = Cluster::failed_at("cp0", broken).await;
+        let safeguards = cluster.bench.plan(&at(NEW)).await.safeguards;
+        assert_eq!(!safeguards.before.is_empty(), saves, "{broken}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn kubeadm_replaces_the_components_of_a_release_without_phases() {
+    let (old, new) = ("1.31.1", "1.31.4");
+    let cluster = Cluster::create(&at(old)).await;
+    cluster.simulation.kubernetes(|api| api.kube_proxy = Some(old.to_owned()));
+    cluster.reach(new, &at(new), &NODES).await;
+    assert_eq!(cluster.runs_of("cp1", "--certificate-renewal=true"), 1);
+    assert_eq!(cluster.runs_of("cp1", "phase control-plane"), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn new_upgrade_with_an_edit_of_the_nodes_is_refused_and_works_in_two_applies() {
     let keys = r#"encryption_keys = ["key1"]"#;
     let taint = r#"node_registration = { worker1 = { taints = ["a=b:NoSchedule"] } }"#;
@@ -265,7 +310,8 @@ async fn renewal_comes_first() {
     cluster.host("cp0").world().put_certificate("/etc/kubernetes/admin.conf", now - 9..now + 9000);
     assert_contains(&text(&cluster.bench.plan(&at(NEW)).await.diagnostics), POSTPONED);
     cluster.bench.run("", Goal::RenewOnly, true).await;
-    assert_eq!(cluster.runs_of("cp0", "certs renew"), 1);
+    // The upgrade has run the first.
+    assert_eq!(cluster.runs_of("cp0", "certs renew"), 2);
     cluster.resume_upgrade().await;
 }
 
@@ -418,7 +464,8 @@ async fn skipped_phases_and_ignored_checks_hold_for_an_upgrade() {
     let upgrades = Vec::from_iter(steps.iter().filter(|step| step.contains("kubeadm upgrade")));
     assert_contains(upgrades[0], "CoreDNSUnsupportedPlugins,CoreDNSMigration");
     for step in upgrades {
-        assert!(step.contains("addon") && step.contains("=ImagePull"), "{step}");
+        assert_contains(step, "=ImagePull");
+        assert!(step.contains("addon") || step.contains("phase preflight"), "{step}");
     }
     assert!(!steps.concat().contains("kube-proxy"));
 }

@@ -9,6 +9,7 @@
 //! Each node is an object of its own, so that the state says which nodes have a setting, and so
 //! that an unreachable node holds back no other.
 
+pub(crate) mod config_file;
 mod encryption;
 pub(crate) mod installation;
 mod plan;
@@ -34,6 +35,7 @@ use quorate_transport::script::is_set_by_kubelet_flag;
 use self::versions::WantedVersions;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
+use crate::kube_formats::pod::loopback_client_url;
 use crate::kube_formats::version::minor_of;
 use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
 use crate::kubeadm::observe::drift::{self, NodeDrift};
@@ -96,6 +98,14 @@ attributes! {
 }
 
 impl NodeAttrs {
+    /// Returns the client URLs that the node's API server uses.
+    fn etcd_servers(&self) -> Vec<String> {
+        match (&self.address, self.stacked) {
+            (Some(address), Some(true)) => vec![loopback_client_url(address).to_owned()],
+            _ => self.endpoints.clone(),
+        }
+    }
+
     /// Returns true if a declared flag gives this node its own value for a field of the kubelet's
     /// configuration, which all nodes share. That is no override by somebody else.
     fn has_flag_for(&self, field: &str) -> bool {

@@ -17,13 +17,12 @@ use quorate_engine::provider::{Refusal, Rollback};
 use quorate_engine::world::{Content, Host, NodeEffect, Op, Step, UnitVerb};
 use serde_json::{Value as Json, json};
 
+use super::config_file::ConfigFile;
 use super::encryption::KeyInstallation;
 use super::soak::Emulations;
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, installation, upgrade_stages};
 use crate::host::{files, unit};
-use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
-use crate::kube_formats::pod::loopback_client_url;
 use crate::kubeadm::commands::backup::{self, CHANGE_DIR, UpgradeStage, backup_of};
 use crate::kubeadm::commands::binaries::{self, Binary};
 use crate::kubeadm::commands::node;
@@ -35,7 +34,7 @@ use crate::kubeadm::observe::reading::{ReadingRequest, Versions};
 use crate::kubeadm::observe::startup::{self, NextStart, NodeStop};
 use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
-use crate::kubeadm::spec::declared::{Declared, Inherited};
+use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::paths::{KUBELET, KUBELET_CONFIG};
 use crate::kubeadm::turn::guards::{Guards, NodeWork};
 use crate::kubeadm::turn::manifest_edit::ManifestEdit;
@@ -299,7 +298,7 @@ impl Procedure<'_> {
                     declared.get(&format!("{section}.extraArgs.{flag}"))
                 })
             } else {
-                self.current_listener(component)
+                self.running.listener(component)
             };
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::Fail));
         }
@@ -325,7 +324,7 @@ impl Procedure<'_> {
             edit = edit.with_emulation(next);
         }
         if component == Component::ApiServer && self.work.previous_etcd_servers.is_some() {
-            edit = edit.with_etcd_servers(self.etcd_servers().join(","));
+            edit = edit.with_etcd_servers(self.node.etcd_servers().join(","));
         }
         let step = edit.step(self.host());
         match switch {
@@ -363,7 +362,7 @@ impl Procedure<'_> {
         restored.retain(|component| self.running.listeners.contains_key(component.name()));
         steps.extend(restored.iter().map(|component| self.restore_manifest(*component)));
         for &component in &restored {
-            let listener = self.current_listener(component);
+            let listener = self.running.listener(component);
             // The logs still have the crashes of the failed change.
             steps.push(waits::until_started(self.node, component, &listener, OnCrash::KeepWaiting));
         }
@@ -389,8 +388,8 @@ impl Procedure<'_> {
         // follow the configuration, so its endpoints may be the older ones.
         if component == Component::ApiServer && !self.is_renewal_only {
             let previous = self.work.previous_etcd_servers.clone();
-            edit =
-                edit.with_etcd_servers(previous.unwrap_or_else(|| self.etcd_servers().join(",")));
+            edit = edit
+                .with_etcd_servers(previous.unwrap_or_else(|| self.node.etcd_servers().join(",")));
         }
         edit.step(self.host())
     }
@@ -506,42 +505,12 @@ impl Procedure<'_> {
     /// none.
     fn write_config(&self, declared: &Declared) -> Result<Option<Step>, Refusal> {
         let Some(version) = &self.running.version else { return Ok(None) };
-        self.write_config_at(declared, version).map(Some)
+        self.config_file().write(declared, version).map(Some)
     }
 
-    /// Even a stacked member is named as an external one, so that `kubeadm certs renew all` leaves
-    /// etcd's certificates to Quorate. The manifests are the same.
-    fn write_config_at(&self, declared: &Declared, version: &str) -> Result<Step, Refusal> {
-        let etcd = ExternalEtcd::new(self.etcd_servers());
-        self.write_config_with(declared, version, &etcd.section())
-    }
-
-    fn write_config_with(
-        &self,
-        declared: &Declared,
-        version: &str,
-        etcd: &Json,
-    ) -> Result<Step, Refusal> {
-        let settings = declared.settings(&Inherited {
-            version,
-            encryption_file: self.running.encryption_file.as_deref(),
-            cgroup_driver: self.running.cgroup_driver.as_deref(),
-        })?;
-        let node = NodeSettings {
-            name: Some(&self.node.node_name),
-            advertise_address: self.node.address.as_deref(),
-            cri_socket: self.node.cri_socket.as_deref(),
-            ..NodeSettings::default()
-        };
-        let content = Content::Plain(settings.config_with_etcd(&node, etcd).as_bytes().into());
-        Ok(node::write(self.host(), &config_path(), content))
-    }
-
-    fn etcd_servers(&self) -> Vec<String> {
-        match (&self.node.address, self.node.stacked) {
-            (Some(address), Some(true)) => vec![loopback_client_url(address).to_owned()],
-            _ => self.node.endpoints.clone(),
-        }
+    fn config_file(&self) -> ConfigFile<'_> {
+        let path = format!("{CHANGE_DIR}/kubeadm.yaml");
+        ConfigFile { node: self.node, running: self.running, path }
     }
 
     /// Returns the step that puts `etcd.local` back into the configuration of a stacked node.
@@ -554,14 +523,11 @@ impl Procedure<'_> {
         }
         let local = self.node.local_etcd.as_deref().and_then(|text| text.parse::<Json>().ok());
         let etcd = json!({ "local": local.unwrap_or(json!({})) });
-        self.write_config_with(declared, version, &etcd).map(Some)
+        self.config_file().write_with_etcd(declared, version, &etcd).map(Some)
     }
 
     fn kubeadm(&self, words: &[&str]) -> Step {
-        node::command(
-            self.host(),
-            &[&["kubeadm"][..], words, &["--config", &config_path()]].concat(),
-        )
+        self.config_file().run("kubeadm", words)
     }
 
     /// Uploads the `declared` settings, which [`Procedure::write_config`] must have written.
@@ -572,18 +538,10 @@ impl Procedure<'_> {
         steps.push(self.kubeadm(&phase));
         // The node's own kubeadm runs in any case, because the upload also annotates its Node.
         if let Some(version) = &self.cluster_version {
-            let kubeadm = Binary::Kubeadm.staged(version);
-            let path = config_path();
-            let words = [&[kubeadm.as_str()][..], &phase, &["--config", &path]].concat();
-            steps.push(self.write_config_at(declared, version)?);
-            steps.push(node::command(self.host(), &words));
+            steps.push(self.config_file().write(declared, version)?);
+            steps.push(self.config_file().run(&Binary::Kubeadm.staged(version), &phase));
         }
         Ok(steps)
-    }
-
-    fn current_listener(&self, component: Component) -> String {
-        let current = self.running.listeners.get(component.name()).cloned();
-        current.unwrap_or_else(|| probes::listener(component, |_| None))
     }
 
     fn restart_kubelet(&self, declared: &Declared) -> Vec<Step> {
@@ -596,8 +554,4 @@ impl Procedure<'_> {
         steps.push(node::command(host, &["systemctl", "is-active", KUBELET]));
         steps
     }
-}
-
-fn config_path() -> String {
-    format!("{CHANGE_DIR}/kubeadm.yaml")
 }

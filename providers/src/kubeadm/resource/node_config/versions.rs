@@ -81,8 +81,11 @@ impl NodeVersions {
 
     /// Returns true for a control plane node that has anything of the `wanted` version.
     pub fn has_begun(&self, wanted: &str) -> bool {
-        self.is_unfinished
-            || self.committed_to.is_some()
+        self.is_unfinished || self.is_committed_to(wanted)
+    }
+
+    fn is_committed_to(&self, wanted: &str) -> bool {
+        self.committed_to.is_some()
             || self.components.as_deref() == Some(wanted)
             || self.config_map.as_deref() == Some(wanted)
     }
@@ -91,6 +94,18 @@ impl NodeVersions {
     pub fn is_underway(&self, goal: UpgradeGoal) -> bool {
         match goal {
             UpgradeGoal::Complete(release) => self.has_begun(&release.to_string()),
+            UpgradeGoal::Soak(_) => self.is_soaking(),
+        }
+    }
+
+    /// Like [`NodeVersions::is_underway`], but not for an attempt that has ended before the new
+    /// release could store anything.
+    fn may_have_run(&self, goal: UpgradeGoal) -> bool {
+        match goal {
+            UpgradeGoal::Complete(release) => {
+                let has_new_manifest = self.is_unfinished && self.unemulated.is_some();
+                has_new_manifest || self.is_committed_to(&release.to_string())
+            }
             UpgradeGoal::Soak(_) => self.is_soaking(),
         }
     }
@@ -163,16 +178,17 @@ pub(crate) fn wanted_version(object: &Value) -> Option<String> {
 }
 
 /// Returns true if the objects of a module give its control plane the first of a new version.
+/// That includes the retry of an attempt which kubeadm has refused, because it may come days later.
 pub(crate) fn starts_upgrade(module: &[&ScheduledObject<'_>]) -> bool {
     let mut steps = module.iter().flat_map(|object| object.steps());
     if !steps.any(|(_, step)| upgrades_components(step) || starts_emulation(step)) {
         return false;
     }
-    let has_begun = |node: &ScheduledObject<'_>| {
-        Some(NodeVersions::of(node.before?)?.is_underway(UpgradeGoal::of(node.after?)?))
+    let has_run = |node: &ScheduledObject<'_>| {
+        Some(NodeVersions::of(node.before?)?.may_have_run(UpgradeGoal::of(node.after?)?))
     };
     let mut nodes = module.iter().filter(|object| object.kind() == "kubeadm_node");
-    !nodes.any(|node| has_begun(node) == Some(true))
+    !nodes.any(|node| has_run(node) == Some(true))
 }
 
 /// Returns true if a step has kubeadm upgrade the control plane components on its host.

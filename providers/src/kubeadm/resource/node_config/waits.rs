@@ -42,10 +42,12 @@ pub(crate) enum NodeWait {
     KubeadmExited,
     /// kubeadm's add-ons have this version. If not, the wait fails at once.
     AddonsHave(String),
+    /// The mirror pod of the node's API server has this version.
+    MirrorPodHas(String),
 }
 
 /// What a wait does if the component's log shows that it has exited with an error.
-#[derive(PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 pub(crate) enum OnCrash {
     /// For a change, so that its rollback need not wait for the timeout.
     Fail,
@@ -132,6 +134,13 @@ pub(crate) fn until_addons_have(host: &Host, ask: Ask, version: &str) -> Step {
     wait(host, NodeWait::AddonsHave(version.to_owned()), what, vec![ask], SHORT_LIMIT)
 }
 
+/// Waits until the API lists the node's API server with a version. See [`addons`] for the reason.
+pub(crate) fn until_mirror_pod_has(node: &NodeAttrs, version: &str) -> Step {
+    let asks = vec![addons::ask_mirror_pod(&node.host, &node.node_name)];
+    let what = "the kubelet has reported the new API server".to_owned();
+    wait(&node.host, NodeWait::MirrorPodHas(version.to_owned()), what, asks, START_LIMIT)
+}
+
 /// Evaluates a wait of a node's change.
 pub(crate) fn status(awaited: NodeWait, step: &Step, replies: &[Reply]) -> WaitStatus {
     let pending = |why: &str| WaitStatus::Pending(why.to_owned());
@@ -141,6 +150,7 @@ pub(crate) fn status(awaited: NodeWait, step: &Step, replies: &[Reply]) -> WaitS
         (NodeWait::Read, [reply]) if Reading::of(reply).is_some() => WaitStatus::Met,
         (NodeWait::KubeadmExited, _) => node::has_exited(replies),
         (NodeWait::AddonsHave(version), [reply]) => addons::status(reply, &version),
+        (NodeWait::MirrorPodHas(version), [reply]) => addons::mirror_pod_status(reply, &version),
         (NodeWait::KubeletHealthy, [Reply::Http { status: 200, .. }, ..]) => WaitStatus::Met,
         (NodeWait::KubeletHealthy, _) => {
             failure_log::explained(pending("it does not respond"), step, replies)
@@ -159,6 +169,7 @@ pub(crate) fn status(awaited: NodeWait, step: &Step, replies: &[Reply]) -> WaitS
         (
             NodeWait::Read
             | NodeWait::AddonsHave(_)
+            | NodeWait::MirrorPodHas(_)
             | NodeWait::ApiServerReady
             | NodeWait::Listening,
             _,

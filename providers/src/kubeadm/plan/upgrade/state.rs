@@ -24,7 +24,7 @@ pub(super) fn of(nodes: &[&NodeVersions], to: &str) -> UpgradeState {
 
 /// Describes what the kubelet of a refreshed `kubeadm_node` gets, if anything. `of_cluster` is the
 /// state of the cluster's own upgrade.
-pub(super) fn of_kubelet(
+pub(crate) fn of_kubelet(
     node: &Value,
     wanted: &WantedVersions,
     of_cluster: &UpgradeState,

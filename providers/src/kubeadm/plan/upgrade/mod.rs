@@ -1,4 +1,4 @@
-//! The upgrade of Kubernetes, from the order of the nodes down to the steps on each.
+//! The upgrade of Kubernetes: which nodes take part, and in which order. `node.rs` has their steps.
 //! (kubernetes.io: "Upgrading kubeadm clusters")
 //!
 //! 1. All nodes get the images, and check their settings, at the same time.
@@ -8,67 +8,38 @@
 //! No kubelet may be newer than any API server, so each of these is a job of its own on each node.
 //! The job of the `kubeadm_cluster` captures the new version between the second and the third.
 
+mod components;
+pub(super) mod node;
+pub(super) mod state;
+
 use std::collections::BTreeSet;
 
 use quorate_engine::addr::InstanceAddr;
 use quorate_engine::advice::{Help, Quorate, Scope, help};
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::plan::Job;
-use quorate_engine::provider::Refusal;
 use quorate_engine::provider::machines::{
     EarlyJob, MachineAction, MachineTurn, ObjectChange, PartUpgrade, Protection, UpgradeObstacle,
     UpgradeState, UpgradedPart, WaitReason,
 };
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, NodeEffect, Op, Step, UnitVerb};
+use quorate_engine::world::{Host, Step};
 
+use self::components::ComponentsTurn;
+use self::node::NodeUpgrade;
 use super::phases::{Phase, Place};
 use super::turns::{KubernetesRollout, NodeTurn};
-use super::{NodePlanner, changes_hosts, kind, report, rollout_of, soak, upgrade_state};
-use crate::host::unit;
-use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings, Settings};
-use crate::kube_formats::pod::LOOPBACK_CLIENT_URLS;
-use crate::kube_formats::version::minor_of;
-use crate::kubeadm::checks::upgrade::trial;
-use crate::kubeadm::commands::backup::UpgradeStage;
-use crate::kubeadm::commands::binaries::{self, Binary};
-use crate::kubeadm::commands::images;
-use crate::kubeadm::commands::node::{self, Options};
-use crate::kubeadm::commands::phases::{Procedure, SkippedPhases};
-use crate::kubeadm::observe::condition::RunningNode;
-use crate::kubeadm::observe::health::{NodePart, Parts, gate};
-use crate::kubeadm::observe::reading::ANY_ADDRESS;
-use crate::kubeadm::observe::startup::{self, NodeStop};
-use crate::kubeadm::observe::{addons, other_pods};
+use super::{NodePlanner, changes_hosts, kind, report, rollout_of, soak};
+use crate::kubeadm::commands::phases::Procedure;
 use crate::kubeadm::resource::cluster;
+use crate::kubeadm::resource::node_config::upgrade_stages;
 use crate::kubeadm::resource::node_config::versions::{
     NodeVersions, WantedVersions, wanted_version,
 };
-use crate::kubeadm::resource::node_config::waits::{self, OnCrash};
-use crate::kubeadm::resource::node_config::{NodeAttrs, upgrade_stages};
-use crate::kubeadm::spec::certificates;
-use crate::kubeadm::spec::component::Component;
-use crate::kubeadm::spec::declared::{Declared, Inherited};
-use crate::kubeadm::spec::kubelet_version::pinned_version;
 use crate::kubeadm::spec::node_host::NodeHost;
-use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubeadm::spec::version::is_behind;
 use crate::kubeadm::turn::decision_table::{NodeChange, NodeDemand, decide};
-use crate::kubeadm::turn::guards::{Guards, NodeWork};
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
-use crate::kubeadm::turn::restart;
-
-/// kubeadm's checks of the cluster's health. The plan has its own, which stop only an upgrade that
-/// has not begun. These also fail without a CNI, and if a pod takes 15 seconds to start.
-const HEALTH_CHECKS: [&str; 2] = ["ControlPlaneNodesReady", "CreateJob"];
-/// Its checks of CoreDNS, which fail in a cluster that has none.
-const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
-/// Without these phases, `kubeadm upgrade node` writes the kubelet's files and ensures the add-ons.
-const COMPONENT_PHASES: [&str; 2] = ["preflight", "control-plane"];
-/// The first minor version whose `kubeadm upgrade` can skip every phase.
-const FIRST_WITH_PHASES: u32 = 32;
-/// It is kubeadm's default, and is passed so that the plan shows it.
-const RENEW: &str = "--certificate-renewal=true";
 
 /// A running node that the plan covers.
 struct UpgradingNode<'a> {
@@ -86,7 +57,7 @@ impl UpgradingNode<'_> {
     }
 
     fn has_old_components(&self) -> bool {
-        is_behind(self.upgrade.versions.components.as_deref(), &self.upgrade.to)
+        self.upgrade.has_old_components()
     }
 
     fn sees_old_addons(&self) -> bool {
@@ -135,8 +106,8 @@ impl<'a> NodePlanner<'a> {
         let versions: Vec<&NodeVersions> =
             nodes.iter().map(|node| &node.upgrade.versions).collect();
         let Some(to) = nodes.first().map(|node| &node.upgrade.to) else { return };
-        let state = &upgrade_state::of(&versions, to);
-        let advice = match upgrade_state::version_to_return_to(&versions, to) {
+        let state = &state::of(&versions, to);
+        let advice = match state::version_to_return_to(&versions, to) {
             Some(old) => way_forward() + way_back(old, to),
             None => way_forward(),
         };
@@ -171,7 +142,8 @@ impl<'a> NodePlanner<'a> {
         ahead_of: Job,
         advice: Option<Help>,
     ) {
-        let early = EarlyJob { purpose: "Staging", ahead_of, steps: node.stage(), advice };
+        let steps = node.stage();
+        let early = EarlyJob { purpose: "Staging", ahead_of, steps, rollback: None, advice };
         let job = self.result.add_early_job(job, early);
         self.add_turn(Place::anywhere_in(Phase::Stage), MachineTurn::of(job));
     }
@@ -184,7 +156,7 @@ impl<'a> NodePlanner<'a> {
         let versions: Vec<NodeVersions> =
             nodes.iter().filter_map(|node| NodeVersions::of(node.before?)).collect();
         let Some(to) = nodes.iter().find_map(|node| wanted_version(node.after?)) else { return };
-        let state = upgrade_state::of(&Vec::from_iter(&versions), &to);
+        let state = state::of(&Vec::from_iter(&versions), &to);
         let waiting =
             nodes.iter().filter_map(|node| report::waiting_upgrade(node, &state, &reason));
         self.result.reports.extend(waiting);
@@ -347,18 +319,19 @@ impl<'a> NodePlanner<'a> {
             };
             let mut turn = node.turn(rollout, upgrade, attempt);
             turn.disruption.overwritten = std::mem::take(&mut overwritten);
-            // kubeadm tells the last node by the images, which a soak period has changed already.
-            // It would give kube-proxy a later release than the other API servers behave like.
-            let skips_addons = ends_soak && node.addr != last.addr;
-            let before = std::mem::take(&mut commitment);
-            let command = KubeadmUpgrade { procedure, before, skips_addons };
-            let mut steps = std::mem::take(&mut saved_addons);
-            steps.extend(node.upgrade.components(from, command, turn.guards));
-            if node.addr == last.addr {
-                steps.extend(node.upgrade.until_addons_are_upgraded());
-            }
+            let components = ComponentsTurn {
+                node: &node.upgrade,
+                from,
+                procedure,
+                commitment: std::mem::take(&mut commitment),
+                ends_soak,
+                is_last: node.addr == last.addr,
+                now: self.plan.now,
+            };
+            let (steps, rollback) =
+                components.steps(std::mem::take(&mut saved_addons), turn.guards);
             let (purpose, advice) = ("Upgrade of the components", Some(advice.clone()));
-            let early = EarlyJob { purpose, ahead_of: capture, steps, advice };
+            let early = EarlyJob { purpose, ahead_of: capture, steps, rollback, advice };
             let job = self.result.add_early_job(job, early);
             self.add_turn(Place::anywhere_in(Phase::Components), MachineTurn::of(job));
             self.result.disruptions.push((job, turn.disruption));
@@ -393,8 +366,7 @@ impl<'a> NodePlanner<'a> {
     ) {
         let versions = &node.upgrade.versions;
         let Some(job) = node.job else { return };
-        let Some(upgrade) = upgrade_state::of_kubelet(node.before, &node.upgrade.wanted, state)
-        else {
+        let Some(upgrade) = state::of_kubelet(node.before, &node.upgrade.wanted, state) else {
             return;
         };
         let attempt = NodeAttempt::resumed_if(versions.is_kubelet_unfinished);
@@ -411,253 +383,6 @@ impl<'a> NodePlanner<'a> {
         self.add_turn(place, MachineTurn::of(job));
         self.result.protections.push((job, protection));
         self.result.disruptions.push((job, turn.disruption));
-    }
-}
-
-/// What `kubeadm upgrade` does on one control plane node.
-struct KubeadmUpgrade {
-    procedure: Procedure,
-    /// The steps that come last before it.
-    before: Vec<Step>,
-    skips_addons: bool,
-}
-
-/// A running node that declares a version.
-pub(super) struct NodeUpgrade {
-    versions: NodeVersions,
-    /// The declared version.
-    to: String,
-    /// That version, and the one of the kubelet.
-    wanted: WantedVersions,
-    node: NodeAttrs,
-    running: RunningNode,
-    declared: Declared,
-    /// The node's settings at the new version.
-    settings: Settings,
-    /// Those of the cluster's settings that decide its images.
-    images: Settings,
-    options: Options,
-    skipped: SkippedPhases,
-    other_pods: other_pods::OtherPods,
-}
-
-impl NodeUpgrade {
-    /// Takes a `kubeadm_node` as refreshed and as planned, and its `kubeadm_cluster`.
-    ///
-    /// # Errors
-    /// Says why the settings at the version `to` are not known.
-    pub fn of(
-        versions: NodeVersions,
-        to: String,
-        [before, after]: [&Value; 2],
-        cluster: &Value,
-    ) -> Result<NodeUpgrade, String> {
-        let why = |refusal: Refusal| refusal.diagnostic.detail.trim_end_matches('.').to_owned();
-        let running = NodeAttrs::of(before).running().ok_or("kubeadm has not set it up")?;
-        let declared = Declared::of(after).map_err(why)?;
-        let inherited = Inherited {
-            version: &to,
-            encryption_file: running.encryption_file.as_deref(),
-            cgroup_driver: running.cgroup_driver.as_deref(),
-        };
-        let wanted = WantedVersions { kubernetes: to.clone(), pinned: pinned_version(after) };
-        let of_kubelet = Inherited { version: wanted.kubelet(), ..inherited };
-        let settings = declared.patched().settings(&of_kubelet).map_err(why)?;
-        let mut images = Declared::of(cluster).map_err(why)?.settings(&inherited).map_err(why)?;
-        // Workers get these too, and a flag may be a secret.
-        for component in Component::ALL {
-            images.cluster.remove(component.section());
-        }
-        let condition = NodeAttrs::of(before).condition();
-        Ok(NodeUpgrade {
-            versions,
-            to,
-            wanted,
-            node: NodeAttrs::read(after).map_err(why)?,
-            running,
-            declared,
-            settings,
-            images,
-            options: Options::read(cluster).map_err(why)?,
-            skipped: SkippedPhases::of(cluster),
-            other_pods: condition.map(|condition| condition.effect.other_pods).unwrap_or_default(),
-        })
-    }
-
-    fn host(&self) -> &Host {
-        &self.node.host
-    }
-
-    /// Pulls the new images, and has the new programs check the settings. Nothing stops.
-    fn stage(&self) -> Vec<Step> {
-        let is_control_plane = self.node.address.is_some();
-        let mut programs = vec!["pause"];
-        if is_control_plane {
-            programs.extend(Component::ALL.map(Component::name));
-        }
-        let addons = ["coredns", "kube-proxy"].into_iter();
-        programs.extend(addons.filter(|addon| !self.skipped.skips_addon(addon)));
-        let mut steps = self.ensure_images(&programs);
-        let staged_dir = &binaries::staged_dir(self.wanted.kubelet());
-        steps.extend(trial::steps(self.host(), staged_dir, &self.settings, is_control_plane));
-        steps
-    }
-
-    /// Pulls the images of these programs, unless the node has them.
-    pub fn ensure_images(&self, programs: &[&str]) -> Vec<Step> {
-        let node = NodeSettings {
-            name: Some(&self.node.node_name),
-            advertise_address: Some(ANY_ADDRESS),
-            cri_socket: self.options.cri_socket.as_deref(),
-            ..NodeSettings::default()
-        };
-        let etcd = ExternalEtcd::new(vec![LOOPBACK_CLIENT_URLS[0].to_owned()]);
-        images::ensure(self.host(), &self.to, &self.images.init_config(&node, &etcd), programs)
-    }
-
-    /// Upgrades the components.
-    ///
-    /// kubeadm puts the old manifests back if a pod does not start. Quorate adds no rollback: the
-    /// ConfigMaps and the add-ons may have changed, and going back is the operator's decision.
-    fn components(&self, from: &str, command: KubeadmUpgrade, guards: Guards) -> Vec<Step> {
-        let host = self.host();
-        let mut work = NodeWork::default();
-        if self.versions.is_unfinished {
-            work.prepare = UpgradeStage::Components.resume(host);
-            work.prepare.push(restart::until_ready(host));
-            work.prepare.push(self.until_endpoint_answers());
-        } else {
-            work.back_up.push(startup::gate(host, NodeStop::components()));
-            work.back_up.extend(UpgradeStage::Components.begin(host, from));
-        }
-        let skipped: &[&str] = if command.skips_addons { &["addon"] } else { &[] };
-        let upgrade = self.kubeadm_upgrade(command.procedure, &[RENEW], skipped);
-        work.change = command.before;
-        work.change.extend(self.declared.kubelet_patch.write(host));
-        work.change.push(upgrade.with_effect(NodeEffect::UpgradeComponents(self.to.clone())));
-        // kubeadm only waits for the phase `Running`, which a pod that keeps exiting has too.
-        for component in Component::ALL {
-            if let Some(listener) = self.running.listeners.get(component.name()) {
-                work.change.push(waits::until_started(
-                    &self.node,
-                    component,
-                    listener,
-                    OnCrash::Fail,
-                ));
-            }
-        }
-        // Until here, the old kubeadm can take the node back.
-        work.finish = binaries::activate_tools(host, &self.to);
-        work.finish.extend(UpgradeStage::Components.end(host));
-        let mut steps = Vec::new();
-        guards.around(work).surround(&mut steps);
-        steps
-    }
-
-    /// Names the operator's static pods that would keep a certificate that kubeadm renews.
-    fn warnings(&self) -> Vec<Diagnostic> {
-        other_pods::warnings(&self.node.node_name, &self.other_pods, &certificates::renewed_paths())
-    }
-
-    /// Fails unless kubeadm has upgraded its add-ons.
-    fn until_addons_are_upgraded(&self) -> Option<Step> {
-        let ask = addons::ask(self.host(), &self.declared)?;
-        Some(waits::until_addons_have(self.host(), ask, &self.to))
-    }
-
-    /// Upgrades the kubelet. The binary that systemd starts changes only after the drain, so that a
-    /// power cut never gives the old kubelet's pods to the new one.
-    fn kubelet(&self, upgrade: &PartUpgrade, guards: Guards) -> Protection {
-        let PartUpgrade { from, to, state, .. } = upgrade;
-        let host = self.host();
-        let mut prepare = Vec::new();
-        if self.versions.is_kubelet_unfinished {
-            prepare.extend(UpgradeStage::Kubelet.resume(host));
-            prepare.push(self.until_endpoint_answers());
-        } else {
-            prepare.push(startup::gate(host, NodeStop::kubelet()));
-            prepare.extend(UpgradeStage::Kubelet.begin(host, from));
-        }
-        prepare.extend(binaries::activate_tools(host, &self.to));
-        // A control plane node needs it if somebody else has upgraded its components, or if the
-        // last old node was replaced, so that no kubeadm has upgraded CoreDNS.
-        let skipped: &[&str] = if self.node.address.is_some() { &COMPONENT_PHASES } else { &[] };
-        prepare.extend(self.declared.kubelet_patch.write(host));
-        prepare.push(self.kubeadm_upgrade(Procedure::UpgradeNode, &[], skipped));
-        let mut restart = vec![unit::unit(host, KUBELET, UnitVerb::Restart)];
-        restart.extend(waits::until_kubelet_is_healthy(host, &self.declared.kubelet_fields()));
-        let mut change = Vec::new();
-        if *state == UpgradeState::PoolReturns {
-            change.extend(node::remove_checkpoints(host));
-        }
-        change.extend(binaries::activate_kubelet(host, from, to));
-        change.extend(restart.clone());
-        // The old kubelet runs with the new configuration, as it does between kubeadm's steps.
-        let replaced = binaries::kubelet_files();
-        let mut undo: Vec<Step> =
-            replaced.iter().flat_map(|path| UpgradeStage::Kubelet.put_back(host, path)).collect();
-        undo.push(Step::on(host, Op::DaemonReload));
-        undo.extend(restart);
-
-        let finish = UpgradeStage::Kubelet.end(host);
-        let work = NodeWork { prepare, change, undo: Some(undo), finish, ..NodeWork::default() };
-        let mut protection = guards.around(work);
-        protection.cleanup.push(waits::read_again(&self.node));
-        protection
-    }
-
-    /// kubeadm reads its settings through the endpoint, and the node may only just have booted.
-    fn until_endpoint_answers(&self) -> Step {
-        let others: Parts =
-            NodePart::ALL.into_iter().filter(|part| *part != NodePart::Endpoint).collect();
-        gate::until_works(self.host(), &others)
-    }
-
-    /// Runs the checks of `kubeadm upgrade apply`, unless the cluster skips them.
-    pub fn kubeadm_preflight(&self) -> Option<Step> {
-        if self.skipped.in_procedure(Procedure::UpgradeApply).contains(&"preflight") {
-            return None;
-        }
-        let version = format!("v{}", self.to);
-        let words = ["apply", "phase", "preflight", &version, "--yes"];
-        Some(self.kubeadm(Procedure::UpgradeApply, &words))
-    }
-
-    fn kubeadm_upgrade(&self, procedure: Procedure, flags: &[&str], also_skipped: &[&str]) -> Step {
-        let version = format!("v{}", self.to);
-        let mut words = match procedure {
-            Procedure::UpgradeApply => vec!["apply", &version, "--yes"],
-            _ => vec!["node"],
-        };
-        words.extend(flags);
-        let patches = self.declared.kubelet_patch.flag();
-        words.extend(patches.as_deref());
-        let mut skipped = also_skipped.to_vec();
-        if minor_of(&self.to) >= Some(FIRST_WITH_PHASES) {
-            let declared = self.skipped.in_procedure(procedure).into_iter();
-            skipped.extend(declared.filter(|phase| !also_skipped.contains(phase)));
-        }
-        let skip = format!("--skip-phases={}", skipped.join(","));
-        if !skipped.is_empty() {
-            words.push(&skip);
-        }
-        self.kubeadm(procedure, &words)
-    }
-
-    fn kubeadm(&self, procedure: Procedure, arguments: &[&str]) -> Step {
-        let mut waived = Vec::new();
-        if procedure == Procedure::UpgradeApply {
-            waived.extend(HEALTH_CHECKS);
-            if self.skipped.skips_addon("coredns") {
-                waived.extend(DNS_CHECKS);
-            }
-        }
-        let ignore = self.options.ignore_flag(&waived);
-        let kubeadm = Binary::Kubeadm.staged(&self.to);
-        let mut words = vec![kubeadm.as_str(), "upgrade"];
-        words.extend(arguments);
-        words.extend(ignore.as_deref());
-        node::command(self.host(), &words)
     }
 }
 
