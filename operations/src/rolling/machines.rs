@@ -114,6 +114,17 @@ impl Inventory {
         host == other || boot_id.is_some() && boot_id == self.boot_ids.get(other)
     }
 
+    /// Returns true if the turn of a machine is also that of a node.
+    ///
+    /// Only a member shares its machine with a node of another name. Between two nodes, the boot
+    /// IDs prove nothing: a worker could report that of another one, which would then get no turn.
+    fn has_node(&self, machine: &Machine<'_>, node: &NodeHost) -> bool {
+        match machine.member {
+            Some(_) => self.is_same(&machine.host, &node.host),
+            None => machine.host == node.host,
+        }
+    }
+
     fn node_on(&self, host: &Host) -> Option<&NodeHost> {
         let mut nodes = self.own.iter().chain(&self.others).flat_map(|cluster| &cluster.nodes);
         nodes.find(|node| self.is_same(&node.host, host))
@@ -139,7 +150,7 @@ impl Inventory {
         };
         let mut machines: Vec<Machine<'a>> = members.map(of_member).collect();
         for node in self.own.iter().flat_map(|cluster| &cluster.nodes) {
-            if machines.iter().any(|machine| self.is_same(&machine.host, &node.host)) {
+            if machines.iter().any(|machine| self.has_node(machine, node)) {
                 continue;
             }
             // The name is the key of the machine's progress, so it must be unique.

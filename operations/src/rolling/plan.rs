@@ -120,7 +120,8 @@ pub async fn plan(
     let is_pending = |machine: &&Machine<'_>| !Stage::of(machine, &record).has_restarted();
     let pending: Vec<_> = machines.iter().filter(is_pending).collect();
     preflight::check_nodes(state, registry, &pending, &request)?;
-    preflight::check_machines(look, &hosts, &pending, &request).await?;
+    let witnesses = preflight::witnesses_of_bastions(state, registry, &pending);
+    preflight::check_machines(look, &witnesses, &pending, &request).await?;
 
     let kubernetes = inventory.survey(look, &machines).await;
     let api_servers = servers.iter().map(|server| &server.host).collect();

@@ -103,45 +103,67 @@ pub(super) fn check_drainable(rollout: &KubernetesRollout, node: &NodeHost) -> R
     Err(refused("Host cannot be rebooted", &why, help))
 }
 
-/// Checks that each member runs, and that its host may reboot. `hosts` are all hosts in the state.
+/// Returns the hosts that are asked where their SSH connections come from.
+///
+/// A worker without a turn is not. The run does not need it, and it could keep any machine from
+/// rebooting by naming that machine's address.
+pub(super) fn witnesses_of_bastions(
+    state: &State,
+    registry: &Registry,
+    machines: &[&Machine<'_>],
+) -> BTreeSet<Host> {
+    let mut hosts: BTreeSet<Host> = state.hosts(registry).collect();
+    for worker in state.workers(registry) {
+        if machines.iter().all(|machine| machine.host != worker.host) {
+            hosts.remove(&worker.host);
+        }
+    }
+    hosts
+}
+
+/// Checks that each member runs, and that its host may reboot.
 pub(super) async fn check_machines(
     look: &dyn Look,
-    hosts: &[Host],
+    witnesses: &BTreeSet<Host>,
     machines: &[&Machine<'_>],
     request: &Request,
 ) -> Result<(), Refusal> {
     machines.iter().filter_map(|machine| machine.member).try_for_each(check_running)?;
     let Some(reboot) = &request.reboot else { return Ok(()) };
-    let clients = join_all(hosts.iter().map(|host| look.ask(host, vec![Query::SshClient]))).await;
-    let clients: Vec<Reply> = clients.into_iter().flatten().flatten().collect();
+    let clients =
+        join_all(witnesses.iter().map(|host| ask_one(look, host, Query::SshClient))).await;
     for machine in machines {
         let facts = ask_one(look, &machine.host, Query::Facts).await;
         let facts = facts.map_err(|error| error.diagnostic())?;
         let is_local = machine.incarnation == reboot.local_boot_id;
-        check_not_needed(machine, is_local, is_among(&clients, &facts))?;
+        let mut reports = witnesses.iter().zip(&clients);
+        let behind =
+            reports.find(|(_, client)| client.as_ref().is_ok_and(|it| has_address(&facts, it)));
+        check_not_needed(machine, is_local, behind.map(|(host, _)| host))?;
     }
     Ok(())
 }
 
-/// Returns true if one of the addresses in a host's facts is among `clients`.
+/// Returns true if one of the addresses in a host's facts is that of an SSH `client`.
 ///
 /// The source address of the SSH connections identifies a bastion. Reading `ProxyJump` instead
 /// would miss `ProxyCommand`, and a bastion that is known by its public address.
-fn is_among(clients: &[Reply], facts: &Reply) -> bool {
+fn has_address(facts: &Reply, client: &Reply) -> bool {
     let Reply::Value(facts) = facts else { return false };
     let mut addresses = facts.attr("addresses").into_iter().flat_map(Value::parts);
-    addresses.any(|address| clients.contains(&Reply::Value(address.clone())))
+    addresses.any(|address| *client == Reply::Value(address.clone()))
 }
 
-/// Refuses to reboot a host without which the run cannot continue.
+/// Refuses to reboot a host without which the run cannot continue. `behind` is a host that Quorate
+/// reaches through it.
 fn check_not_needed(
     machine: &Machine<'_>,
     is_local: bool,
-    is_bastion: bool,
+    behind: Option<&Host>,
 ) -> Result<(), Refusal> {
-    let role = match (is_local, is_bastion) {
-        (true, _) => "the machine that runs Quorate",
-        (_, true) => "a bastion: SSH connections to the hosts come from its address",
+    let role = match (is_local, behind) {
+        (true, _) => "the machine that runs Quorate".to_owned(),
+        (_, Some(host)) => format!("a bastion: {host} reports SSH connections from its address"),
         _ => return Ok(()),
     };
     let why = format!("The host of {} is {role}", machine.name);

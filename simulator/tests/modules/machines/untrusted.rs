@@ -2,12 +2,15 @@
 
 use quorate_engine::provider::machines::MachineAction;
 use quorate_engine::state::Entry;
-use quorate_engine::world::{Content, Op, Reply};
+use quorate_engine::value::Value;
+use quorate_engine::world::{Content, Look as _, Op, Query, Reply, WantContent};
 use quorate_operations::health::checks::Severity;
+use quorate_operations::rolling::BOOT_ID;
 use quorate_transport::fake::HostFault;
 use serde_json::{Value as Json, json};
 
 use super::{Cluster, NONE, assert_fails, reboot, without};
+use crate::adopted::fake_host;
 use crate::control_plane::read;
 use crate::nodes::{finding, set_fact, status};
 use crate::text;
@@ -116,6 +119,30 @@ async fn worker_cannot_pass_for_another_machine() {
 
     assert_eq!(cluster.host("worker0").world().done, []);
     assert_eq!(cluster.host("cp1").world().text("/etc/kubernetes/pki/ca.key"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_cannot_take_the_reboot_of_another_one_with_its_boot_id() {
+    let cluster = Cluster::running().await;
+    let query = Query::File { path: BOOT_ID.to_owned(), content: WantContent::Always };
+    let mut replies = cluster.bench.hosts.ask(&fake_host("worker1"), vec![query]).await.unwrap();
+    cluster.simulation.kubernetes(|api| api.replies.push(("worker0", BOOT_ID, replies.remove(0))));
+
+    let plan = cluster.plan(reboot(&[])).await.unwrap();
+    assert!(plan.turns.iter().any(|turn| &*turn.name == "worker1"));
+    cluster.roll(reboot(&["worker1"])).await.unwrap();
+    assert_eq!(cluster.reboots(), [0, 0, 0, 0, 1]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_that_calls_another_machine_its_bastion_is_named_and_can_be_left_out() {
+    let cluster = Cluster::running().await;
+    set_fact(&cluster.host("cp0"), "addresses", Value::tuple(["192.0.2.1".into()]));
+    cluster.host("worker0").world().ssh_client = Some("192.0.2.1".to_owned());
+
+    assert_fails(cluster.roll(reboot(&[])).await, &["cp0 is a bastion: worker0 reports"]);
+    cluster.roll(reboot(&["cp0", "worker1"])).await.unwrap();
+    assert_eq!(cluster.reboots(), [0, 1, 0, 0, 1]);
 }
 
 #[tokio::test(start_paused = true)]
