@@ -10,12 +10,13 @@ use serde_json::{Value as Json, json};
 
 use super::page::{Page, Tone};
 use super::status::{aligned, days_left, time_left};
-use crate::wording::text::{clean, rfc3339, some_of};
+use crate::wording::text::{clean, count, rfc3339, some_of};
 
 /// The most nodes in the table of `status`, which has to fit a screen.
 const MAX_ROWS: usize = 8;
 const READY: &str = "ready";
 const NOT_READY: &str = "not ready";
+const IN_REPAIR: &str = "in repair";
 
 /// Writes a table of the nodes, with the certificate that expires first. In a large cluster, the
 /// control plane and the nodes that are not ready have precedence.
@@ -27,6 +28,7 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
         [
             node.name.clone(),
             if node.is_control_plane { "control plane" } else { "worker" }.to_owned(),
+            cluster.pools.get(&node.name).cloned().unwrap_or_default(),
             status(cluster, node).to_owned(),
             api_server(node).unwrap_or_default().to_owned(),
             versions(cluster, node),
@@ -39,15 +41,36 @@ pub fn write_nodes(page: &mut Page<'_>, cluster: &Kubernetes, now: i64) -> io::R
         (!node.is_control_plane, status != NOT_READY, status == READY)
     });
     let rows: Vec<_> = nodes.into_iter().take(MAX_ROWS).map(row).collect();
-    let titles = ["NODE", "ROLE", "STATUS", "API SERVER", "VERSION", "CERT EXPIRES"];
+    let titles = ["NODE", "ROLE", "POOL", "STATUS", "API SERVER", "VERSION", "CERT EXPIRES"];
     write_table(page, cluster, titles, &rows)?;
     match cluster.nodes.len().max(cluster.objects().len()) - rows.len() {
         0 => Ok(()),
         more => {
             page.line(format!("  and {more} more"))?;
+            write_pools(page, cluster)?;
             write_mixed_kubelets(page, cluster)
         }
     }
+}
+
+/// Counts the workers of each pool, which the table may not show at all.
+fn write_pools(page: &mut Page<'_>, cluster: &Kubernetes) -> io::Result<()> {
+    let mut by_pool: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
+    for node in &cluster.nodes {
+        if let Some(pool) = cluster.pools.get(&node.name) {
+            by_pool.entry(pool).or_default().push(status(cluster, node));
+        }
+    }
+    for (pool, statuses) in by_pool {
+        let with = |wanted: &str| statuses.iter().filter(|status| **status == wanted).count();
+        let workers = count(statuses.len(), "worker");
+        let mut line = format!("  pool {pool}: {} of {workers} ready", with(READY));
+        if with(IN_REPAIR) > 0 {
+            line += &format!(", {} {IN_REPAIR}", with(IN_REPAIR));
+        }
+        page.line(clean(&line))?;
+    }
+    Ok(())
 }
 
 /// Shows how far an upgrade has got among the nodes that do not fit the table.
@@ -69,6 +92,9 @@ fn write_mixed_kubelets(page: &mut Page<'_>, cluster: &Kubernetes) -> io::Result
 
 /// Describes whether a node can run pods, or what a run has left unfinished on it.
 fn status(cluster: &Kubernetes, node: &ReportedNode) -> &'static str {
+    if cluster.is_in_repair(node) {
+        return IN_REPAIR;
+    }
     if node.failure(NodePart::Kubelet).is_some() || node.failure(NodePart::Node).is_some() {
         return NOT_READY;
     }
@@ -182,6 +208,7 @@ pub fn to_json(cluster: &Kubernetes, now: i64) -> Json {
         json!({
             "name": node.name,
             "is_control_plane": node.is_control_plane,
+            "pool": cluster.pools.get(&node.name),
             "api_server": api_server(node),
             "status": status(cluster, node),
             "version": version(cluster, node),
@@ -233,6 +260,29 @@ mod tests {
         let table = String::from_utf8(out).unwrap();
         assert!(table.contains("1.34.3 (kubelet 1.33.4)"), "{table}");
         assert!(table.contains("kubelet 1.32.1: w0"), "{table}");
+    }
+
+    #[test]
+    fn pools_are_shown_and_counted_with_their_workers_in_repair() {
+        let mut cluster = Kubernetes::empty(None);
+        let mut objects = Vec::new();
+        for number in 0..=MAX_ROWS {
+            let name = format!("web{number}");
+            let spec = json!({ "unschedulable": number == 0 });
+            objects.push(NodeObject::of(&json!({ "metadata": { "name": name }, "spec": spec })));
+            cluster.pools.insert(name.clone(), "web".to_owned());
+            let host = Host { name: name.as_str().into(), connection: "{}".into() };
+            let report = Err(String::new());
+            cluster.nodes.push(ReportedNode { name, host, is_control_plane: false, report });
+        }
+        cluster.objects = Some(Ok(objects));
+        let mut out = Vec::new();
+        write_nodes(&mut Page::new(&mut out, ViewOptions::new(false, 100)), &cluster, 0).unwrap();
+        let table = String::from_utf8(out).unwrap();
+        assert!(table.contains("web1  worker  web   not ready"), "{table}");
+        assert!(table.ends_with("pool web: 0 of 9 workers ready, 1 in repair\n"), "{table}");
+        let first = &to_json(&cluster, 0)["nodes"][0];
+        assert_eq!([&first["pool"], &first["status"]], ["web", "in repair"]);
     }
 
     #[test]

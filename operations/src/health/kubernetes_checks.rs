@@ -148,12 +148,10 @@ fn remediation(cluster: &Kubernetes, node: &ReportedNode, certificate: &NodeCert
 /// Reports each node of which something could not be read, with the first cause.
 pub(super) fn not_checked(view: &View<'_>) -> Vec<Problem> {
     let mut causes = BTreeMap::new();
-    for node in view.kubernetes.iter().flat_map(|cluster| &cluster.nodes) {
-        if let Some(cause) = cause_of_gap(node) {
-            causes.insert(node.host.name.clone(), cause);
-        }
-    }
     for cluster in view.kubernetes {
+        for node in cluster.nodes.iter().filter(|node| !cluster.is_in_repair(node)) {
+            causes.extend(cause_of_gap(node).map(|cause| (node.host.name.clone(), cause)));
+        }
         if let Some(Err(why)) = &cluster.objects {
             causes.insert(cluster.name().into(), format!("Its nodes cannot be listed: {why}."));
         }

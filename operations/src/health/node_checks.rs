@@ -136,6 +136,9 @@ pub(super) fn node_not_ready(view: &View<'_>) -> Vec<Problem> {
                 faults.push(Fault { subject: object.name.clone(), verdict });
             }
         }
+        for node in cluster.nodes.iter().filter(|node| cluster.is_in_repair(node)) {
+            faults.retain(|fault| fault.subject != node.name);
+        }
         let detail = describe(&faults, str::to_owned)?;
         let on_node = "Check the kubelet and the container runtime there: `systemctl status \
                        kubelet`, `journalctl -u kubelet`.";

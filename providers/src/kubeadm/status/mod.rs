@@ -38,6 +38,7 @@ use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
+use crate::kubeadm::spec::pool::PoolSettings;
 use crate::kubeadm::spec::version;
 use crate::kubelet::failure_log::plain;
 use crate::pki::RenewalWindow;
@@ -63,6 +64,8 @@ pub struct Kubernetes {
     pub nodes: Vec<ReportedNode>,
     /// The names of the nodes that are declared to have no taints.
     pub untainted: Vec<String>,
+    /// The pool of each worker that has one, by the name of the worker.
+    pub pools: BTreeMap<String, String>,
     /// The nodes that an apply has removed.
     pub removed: Vec<RemovedNode>,
     /// The nodes whose proxy lacks an API server.
@@ -118,6 +121,7 @@ impl Kubernetes {
             let Some(addr) = &cluster.addr else { continue };
             cluster.removed = RemovedNode::all_in(&state.removed_nodes, &addr.module);
             cluster.machines = state.machines.to_vec();
+            cluster.pools = pools_in(&state.objects_of(&["kubeadm_node"], registry), &addr.module);
             let objects = state.objects_of(&[cluster::KIND, "systemd_service"], registry);
             cluster.outdated_proxies = OutdatedProxy::all_in(&objects, &addr.module);
             for (manifest, object) in state.objects_of(&[manifest::KIND], registry) {
@@ -174,6 +178,7 @@ impl Kubernetes {
             endpoints: Vec::new(),
             nodes: Vec::new(),
             untainted: Vec::new(),
+            pools: BTreeMap::new(),
             removed: Vec::new(),
             outdated_proxies: Vec::new(),
             machines: Vec::new(),
@@ -282,6 +287,15 @@ impl Kubernetes {
         self.objects().iter().find(|object| object.name == node.object_name())
     }
 
+    /// Returns true for a worker that does not answer, and that the operator has cordoned.
+    pub fn is_in_repair(&self, node: &ReportedNode) -> bool {
+        if node.is_control_plane || node.report.is_ok() {
+            return false;
+        }
+        // Quorate's own cordon marks a node that has not come back from its turn.
+        self.object_of(node).is_some_and(|it| it.is_cordoned && !it.is_cordoned_by_quorate)
+    }
+
     /// Returns the names of the nodes that are set up, and that are known to have no object.
     pub fn unregistered(&self) -> Vec<&str> {
         let Some(Ok(_)) = &self.objects else { return Vec::new() };
@@ -327,7 +341,7 @@ impl Kubernetes {
         // A Node object stays ready for most of a minute after its kubelet or its machine has died.
         let doubted = self.nodes.iter().filter(|node| {
             let is_silent = node.is_control_plane && node.state() == NodeState::Lost;
-            is_silent || node.failure(NodePart::Kubelet).is_some()
+            is_silent || self.is_in_repair(node) || node.failure(NodePart::Kubelet).is_some()
         });
         let doubted: BTreeSet<&String> =
             doubted.filter_map(|node| Some(&self.object_of(node)?.name)).collect();
@@ -363,6 +377,16 @@ impl Kubernetes {
         })?;
         Some(first.not_after)
     }
+}
+
+/// Reads the pools from the `kubeadm_node` objects of a module.
+fn pools_in(nodes: &[(InstanceAddr, Value)], module: &ModuleInstance) -> BTreeMap<String, String> {
+    let mut pools = BTreeMap::new();
+    for (_, node) in nodes.iter().filter(|(addr, _)| addr.module == *module) {
+        let name = attrs::text(node, "node_name").map(str::to_owned);
+        pools.extend(name.zip(PoolSettings::of(node).name));
+    }
+    pools
 }
 
 impl NodeReport {

@@ -4,6 +4,7 @@ use quorate_engine::diag::Severity;
 use quorate_engine::scope::{Goal, PlanOptions};
 
 use super::{Cluster, assert_fails, reboot, with_runtime, without};
+use crate::nodes::{finding, status};
 
 impl Cluster {
     async fn with_worker_in_repair() -> Cluster {
@@ -57,6 +58,17 @@ async fn reboot_leaves_it_out_unless_it_is_named() {
     cluster.roll(reboot(&[])).await.unwrap();
     assert_eq!(cluster.reboots(), [1, 1, 1, 1, 0]);
     assert_fails(cluster.roll(reboot(&["worker1"])).await, &["Node is not available"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_has_no_finding_for_it_but_has_one_for_a_worker_without_the_cordon() {
+    let cluster = Cluster::with_worker_in_repair().await;
+    cluster.power_off("worker0");
+    let report = status(&cluster.bench).await;
+    for name in ["node_not_ready", "node_not_checked"] {
+        assert!(finding(&report, name).contains("worker0"), "{name}: {:?}", report.findings);
+    }
+    assert!(!format!("{:?}", report.findings).contains("worker1"), "{:?}", report.findings);
 }
 
 #[tokio::test(start_paused = true)]
