@@ -7,37 +7,41 @@ variable "pools" {
   description = "Groups of workers, by name. Each has `workers`, a map from node name to address, and optionally `labels`, `taints`, `kubelet_flags`, `kubelet_configuration`, `max_unavailable`, `drain_timeout` and `kubelet_version`."
 
   validation {
-    condition     = try(alltrue([for name in keys(var.pools) : alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null])]), false)
-    error_message = "Each pool needs `workers`, a map from node name to address: { web = { workers = { web0 = \"10.0.0.21\" } } }."
+    condition     = can(keys(var.pools))
+    error_message = "This must be a map from pool name to pool: { web = { workers = { web0 = \"10.0.0.21\" } } }."
   }
   validation {
-    condition     = try(alltrue([for pool in var.pools : length(setsubtract(keys(pool), local.pool_fields)) == 0]), true)
-    error_message = "A pool can have only these fields: ${join(", ", local.pool_fields)}."
+    condition     = try(length([for name in keys(var.pools) : "pools.${name}" if !try(alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null]), false)]) == 0, true)
+    error_message = "In ${join(", ", [for name in keys(var.pools) : "pools.${name}" if !try(alltrue([for node in keys(var.pools[name].workers) : tostring(var.pools[name].workers[node]) != null]), false)])}: a pool needs `workers`, a map from node name to address: { workers = { web0 = \"10.0.0.21\" } }."
   }
   validation {
-    condition     = try(alltrue([for pool in var.pools : can(merge(try(pool.labels, null), try(pool.kubelet_configuration, null)))]), true)
-    error_message = "`labels` and `kubelet_configuration` must be maps: labels = { tier = \"web\" }."
+    condition     = try(length(flatten([for name, pool in var.pools : [for field in setsubtract(keys(pool), local.pool_fields) : "pools.${name}.${field}"]])) == 0, true)
+    error_message = "In ${join(", ", flatten([for name, pool in var.pools : [for field in setsubtract(keys(pool), local.pool_fields) : "pools.${name}.${field}"]]))}: a pool can have only these fields: ${join(", ", local.pool_fields)}."
   }
   validation {
-    condition     = try(alltrue([for name in keys(var.pools) : can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", name))]), true)
-    error_message = "The name of a pool may contain only lowercase letters, digits and '-', and at most 63 of them."
+    condition     = try(length(flatten([for name, pool in var.pools : [for field in ["labels", "kubelet_configuration"] : "pools.${name}.${field}" if !can(merge(try(pool[field], null)))]])) == 0, true)
+    error_message = "In ${join(", ", flatten([for name, pool in var.pools : [for field in ["labels", "kubelet_configuration"] : "pools.${name}.${field}" if !can(merge(try(pool[field], null)))]]))}: this must be a map, as in labels = { tier = \"web\" }."
   }
   validation {
-    condition     = try(length(merge(var.nodes, var.workers, [for pool in var.pools : pool.workers]...)) == length(flatten([keys(var.nodes), keys(var.workers), [for pool in var.pools : keys(pool.workers)]])), true)
-    error_message = "A node is listed twice. It can be in only one of `nodes`, `workers` and the pools. To move a worker, remove it from its previous place in the same change."
+    condition     = try(length([for name in keys(var.pools) : "pools.${name}" if !can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", name))]) == 0, true)
+    error_message = "In ${join(", ", [for name in keys(var.pools) : "pools.${name}" if !can(regex("^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$", name))])}: the name of a pool may contain only lowercase letters, digits and '-', and at most 63 of them."
   }
   validation {
-    condition     = try(alltrue([for pool in var.pools : can(regex("^v?1\\.[0-9]+\\.[0-9]+$", pool.kubelet_version)) if lookup(pool, "kubelet_version", null) != null]), true)
-    error_message = "kubelet_version must be an exact release, such as 1.36.8."
+    condition     = try(length([for name, places in { for node in flatten([keys(var.nodes), keys(var.workers), [for pool in var.pools : keys(pool.workers)]]) : node => node... } : name if length(places) > 1]) == 0, true)
+    error_message = "Listed twice: ${join(", ", [for name, places in { for node in flatten([keys(var.nodes), keys(var.workers), [for pool in var.pools : keys(pool.workers)]]) : node => node... } : name if length(places) > 1])}. A node can be in only one of `nodes`, `workers` and the pools. To move a worker, remove it from its previous place in the same change."
   }
   validation {
-    condition     = try(var.kubernetes_version != null || alltrue([for pool in var.pools : lookup(pool, "kubelet_version", null) == null]), true)
-    error_message = "kubelet_version requires kubernetes_version."
+    condition     = try(length([for name, pool in var.pools : "pools.${name}.kubelet_version" if lookup(pool, "kubelet_version", null) != null && !can(regex("^v?1\\.[0-9]+\\.[0-9]+$", pool.kubelet_version))]) == 0, true)
+    error_message = "In ${join(", ", [for name, pool in var.pools : "pools.${name}.kubelet_version" if lookup(pool, "kubelet_version", null) != null && !can(regex("^v?1\\.[0-9]+\\.[0-9]+$", pool.kubelet_version))])}: this must be an exact release, such as 1.36.8."
+  }
+  validation {
+    condition     = try(length([for name, pool in var.pools : "pools.${name}" if var.kubernetes_version == null && lookup(pool, "kubelet_version", null) != null]) == 0, true)
+    error_message = "In ${join(", ", [for name, pool in var.pools : "pools.${name}" if var.kubernetes_version == null && lookup(pool, "kubelet_version", null) != null])}: kubelet_version requires kubernetes_version."
   }
   # `data "host"` and the nodes refuse these too, but their errors cannot point at this input.
   validation {
-    condition     = try(!anytrue(flatten([for pool in var.pools : [for address in pool.workers : can(regex("@|^[^:]*:[^:]*$|^\\[|^([0-9]+[.])+0[0-9][0-9.]*$", address))]])), true)
-    error_message = "Write each address without a user, a port, brackets or leading zeros. The user belongs in `host_user`, and an SSH port in your SSH configuration."
+    condition     = try(length(flatten([for name, pool in var.pools : [for node, address in pool.workers : "pools.${name}.workers.${node}" if can(regex("@|^[^:]*:[^:]*$|^\\[|^([0-9]+[.])+0[0-9][0-9.]*$", address))]])) == 0, true)
+    error_message = "In ${join(", ", flatten([for name, pool in var.pools : [for node, address in pool.workers : "pools.${name}.workers.${node}" if can(regex("@|^[^:]*:[^:]*$|^\\[|^([0-9]+[.])+0[0-9][0-9.]*$", address))]]))}: write each address without a user, a port, brackets or leading zeros. The user belongs in `host_user`, and an SSH port in your SSH configuration."
   }
 }
 

@@ -203,7 +203,11 @@ fn write_kubelet_config(world: &mut World, shared: &Json, patches: Option<&str>)
 fn merge(document: &mut Json, patch: Json) {
     let Json::Object(fields) = patch else { return *document = patch };
     for (name, value) in fields {
-        merge(&mut document[name], value);
+        match (value, &mut *document) {
+            (Json::Null, Json::Object(entries)) => drop(entries.remove(&name)),
+            (Json::Null, _) => {}
+            (value, document) => merge(&mut document[name], value),
+        }
     }
 }
 

@@ -33,6 +33,29 @@ pub fn of_declared(yaml: &str) -> Option<Fields> {
     Some(of(&parse_declared(yaml).ok()?))
 }
 
+/// Like [`of_declared`] for a merge patch, in which a null removes a field.
+pub fn of_patch(yaml: &str) -> Option<Fields> {
+    let patch: Map<String, Json> = quorate_engine::yaml::read(yaml).ok()?;
+    let mut fields = of(&patch);
+    fields.extend(null_paths(&patch).into_iter().map(|path| (path, "(removed)".to_owned())));
+    Some(fields)
+}
+
+/// Returns the paths of the fields that a merge patch removes.
+pub(crate) fn null_paths(patch: &Map<String, Json>) -> Vec<String> {
+    let mut paths = Vec::new();
+    for (name, value) in patch {
+        match value {
+            Json::Null => paths.push(name.clone()),
+            Json::Object(inner) => {
+                paths.extend(null_paths(inner).into_iter().map(|path| format!("{name}.{path}")));
+            }
+            _ => {}
+        }
+    }
+    paths
+}
+
 /// Parses declared settings. Both the steps and the review of a plan begin with this.
 ///
 /// # Errors

@@ -1,12 +1,13 @@
 //! The fields of a `KubeletConfiguration`, and their types. (k8s.io/kubelet,
-//! config/v1beta1/types.go)
+//! config/v1beta1/types.go, and k8s.io/component-base for `logging` and `tracing`)
 //!
-//! The list is that of one release. A field that an older one lacks, and a wrong name below the top
-//! level, are found by that release's kubeadm, before any kubelet gets them.
+//! The list is that of one release. A field that an older one lacks is found by that release's
+//! kubeadm, before any kubelet gets it.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use quorate_engine::suggest::did_you_mean;
 use serde_json::{Map, Value as Json};
 
 use super::duration::parse_duration;
@@ -19,9 +20,57 @@ static TYPES: LazyLock<BTreeMap<&str, &str>> = LazyLock::new(|| {
     include_str!("kubelet_fields.txt").lines().filter_map(|line| line.split_once(' ')).collect()
 });
 
-/// Returns the names of the top-level fields.
-pub fn names() -> impl Iterator<Item = &'static str> {
-    TYPES.keys().copied().filter(|path| !path.contains('.'))
+/// A field that is not in the list.
+#[derive(Debug)]
+pub struct UnknownField {
+    /// Its path, such as `logging.verbosty`.
+    pub path: String,
+    /// The advice, if a field beside it has a similar name.
+    pub suggestion: Option<String>,
+}
+
+/// Returns the unknown top-level fields.
+pub fn unknown_fields(fields: &Map<String, Json>) -> Vec<UnknownField> {
+    unknown_among("", fields)
+}
+
+/// Returns the unknown fields below the top level.
+pub fn unknown_inner_fields(fields: &Map<String, Json>) -> Vec<UnknownField> {
+    fields.iter().flat_map(|(name, value)| unknown_below(name, value)).collect()
+}
+
+/// `path` is the key of the value in [`TYPES`].
+fn unknown_below(path: &str, value: &Json) -> Vec<UnknownField> {
+    match value {
+        Json::Array(elements) => {
+            let each = format!("{path}.*");
+            elements.iter().flat_map(|element| unknown_below(&each, element)).collect()
+        }
+        Json::Object(entries) => {
+            let mut unknown = unknown_among(&format!("{path}."), entries);
+            for (name, entry) in entries {
+                unknown.extend(unknown_below(&format!("{path}.{name}"), entry));
+            }
+            unknown
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Checks the names in one map, whose fields have paths that begin with `prefix`.
+fn unknown_among(prefix: &str, entries: &Map<String, Json>) -> Vec<UnknownField> {
+    let below = TYPES.keys().filter_map(|path| path.strip_prefix(prefix));
+    let known: Vec<&str> = below.filter(|name| !name.contains('.')).collect();
+    // The user chooses the keys of such a map.
+    if known.is_empty() || known == ["*"] {
+        return Vec::new();
+    }
+    let unknown = entries.keys().filter(|name| !known.contains(&name.as_str()));
+    let describe = |name: &String| UnknownField {
+        path: format!("{prefix}{name}"),
+        suggestion: did_you_mean(name, known.iter().copied()),
+    };
+    unknown.map(describe).collect()
 }
 
 /// Returns a sentence about the first value that has the wrong type. kubeadm converts nothing, so
@@ -58,6 +107,7 @@ fn unmet_requirement(type_name: &str, value: &Json) -> Option<&'static str> {
         "duration" => {
             (value.as_str().and_then(parse_duration).is_some(), "a duration, such as \"1m30s\"")
         }
+        "scalar" => (value.is_string() || value.is_number(), "a string or a number"),
         "list" => (value.is_array(), "a list"),
         _ => (value.is_object(), "a map"),
     };
@@ -87,6 +137,20 @@ mod tests {
         ] {
             let error = type_error(&yaml::read(fields).unwrap()).unwrap();
             assert!(error.starts_with(expected), "{fields}: {error}");
+        }
+    }
+
+    #[test]
+    fn inner_fields_are_checked_unless_the_user_chooses_their_names() {
+        for (fields, expected) in [
+            ("logging: {verbosty: 1}", &["logging.verbosty"][..]),
+            ("authentication: {webhook: {cacheTtl: 1m}}", &["authentication.webhook.cacheTtl"]),
+            ("reservedMemory: [{numa: 0, limits: {memory: 1Gi}}]", &["reservedMemory.*.numa"]),
+            ("logging: {options: {json: {infoBufferSize: 0}}}", &[]),
+            ("{evictionHard: {memory.available: 5%}, later: {a: 1}}", &[]),
+        ] {
+            let unknown = unknown_inner_fields(&yaml::read(fields).unwrap());
+            assert_eq!(Vec::from_iter(unknown.iter().map(|field| &field.path)), expected);
         }
     }
 

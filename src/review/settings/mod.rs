@@ -152,7 +152,8 @@ impl<'p> Comparison<'p> {
             };
             let mut sides = [old, part(after, attr.name)];
             if KUBERNETES_DOCUMENTS.contains(&attr.name) {
-                sides = sides.map(|side| side.map(|yaml| document_fields(&yaml).unwrap_or(yaml)));
+                let as_fields = |yaml: Value| document_fields(attr.name, &yaml).unwrap_or(yaml);
+                sides = sides.map(|side| side.map(as_fields));
             }
             let [old, new] = &sides;
             settings.extend(Setting::between(attr.name, old.as_ref(), new.as_ref()));
@@ -211,11 +212,14 @@ fn is_compared(object: &PlannedObject) -> bool {
 }
 
 /// Turns a Kubernetes document into a map from the paths of its fields to their values.
-fn document_fields(yaml: &Value) -> Option<Value> {
+fn document_fields(attribute: &str, yaml: &Value) -> Option<Value> {
     if yaml.is_sensitive() {
         return None;
     }
-    let mut fields = fields::of_declared(yaml.as_str()?)?;
+    let mut fields = match attribute {
+        "kubelet_patch" => fields::of_patch(yaml.as_str()?)?,
+        _ => fields::of_declared(yaml.as_str()?)?,
+    };
     volumes::merge(&mut fields);
     let fields = fields.into_iter().map(|(path, value)| {
         let value = Value::string(value).sensitive_if(fields::may_be_secret(&path));

@@ -35,15 +35,41 @@ pub(super) async fn own_settings(
         return Ok(KubeletPatch::default());
     }
     let found = parse(&read(look, &worker.host, KUBELET_CONFIG).await?)?;
+    let mut patch = settings::kubelet_settings(&found, inspection.generated_kubelet())?;
+    remove_lacking(&mut patch, shared.shared_kubelet(), &found);
     let mut own = shared.clone();
-    own.kubelet_patch =
-        KubeletPatch(settings::kubelet_settings(&found, inspection.generated_kubelet())?);
+    own.kubelet_patch = KubeletPatch(patch);
     // A configuration with an invalid field would keep the whole control plane from being adopted.
+    if let Some(why) = own.kubelet_patch.objection() {
+        return Err(why);
+    }
     own.check_kubelet_patch(inspection.kubeadm_minor())
         .map_err(|refusal| plain(refusal.diagnostic.detail.trim_end_matches('.')))?;
-    // A patch cannot take a field away, nor does it repair anything else.
+    // The worker may differ in more than the settings of its kubelet.
     let objections = inspect(&own).await?.objections();
     if objections.is_empty() { Ok(own.kubelet_patch) } else { Err(objections.join("; ")) }
+}
+
+/// Makes a `patch` remove the `shared` fields that a worker's own file, `found`, does not have.
+fn remove_lacking(
+    patch: &mut Map<String, Json>,
+    shared: &Map<String, Json>,
+    found: &Map<String, Json>,
+) {
+    for (name, value) in shared {
+        match (value, found.get(name)) {
+            (_, None) => drop(patch.insert(name.clone(), Json::Null)),
+            (Json::Object(shared), Some(Json::Object(found))) => {
+                let mut inner =
+                    patch.get(name).and_then(Json::as_object).cloned().unwrap_or_default();
+                remove_lacking(&mut inner, shared, found);
+                if !inner.is_empty() {
+                    patch.insert(name.clone(), inner.into());
+                }
+            }
+            _ => {}
+        }
+    }
 }
 
 /// An entry of the input `pools`.

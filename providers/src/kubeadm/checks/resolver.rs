@@ -36,8 +36,9 @@ pub fn is_unused_by(cluster: &Value) -> bool {
 
 /// Returns true if a `kubeadm_join` gives its kubelet another file.
 pub fn is_replaced_by(join: &Value) -> bool {
+    let patch = KubeletPatch::of(join).unwrap_or_default();
     attrs::text_map(join, "kubelet_flags").contains_key("resolv-conf")
-        || KubeletPatch::of(join).is_ok_and(|patch| patch.0.contains_key("resolvConf"))
+        || patch.0.get("resolvConf").is_some_and(|path| !path.is_null())
 }
 
 /// Returns an error if CoreDNS is certain to exit on a new node, and a warning if it may.

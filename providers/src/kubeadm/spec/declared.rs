@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::Refusal;
-use quorate_engine::suggest::did_you_mean;
 use quorate_engine::value::Value;
 use quorate_transport::path::{below, objection};
 use serde::{Deserialize, Serialize};
@@ -29,7 +28,7 @@ use crate::kube_formats::duration::parse_duration;
 use crate::kube_formats::encryption;
 use crate::kube_formats::fields::{self, Fields};
 use crate::kube_formats::kubeadm_config::Settings;
-use crate::kube_formats::kubelet_fields;
+use crate::kube_formats::kubelet_fields::{self, UnknownField};
 use crate::kube_formats::pod::is_false;
 use crate::kube_formats::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube_formats::version::KubernetesVersion;
@@ -288,10 +287,18 @@ impl Declared {
         check_kubelet_fields(&self.kubelet, minor).map_err(|error| Refusal::of(shared, error))
     }
 
-    /// Like [`Declared::check_kubelet_fields`], for what one node has of its own.
+    /// Like [`Declared::check_kubelet_fields`], for what one node has of its own. It also checks
+    /// the inner fields, because the verdict of a worker's kubeadm only leaves that worker out.
     pub fn check_kubelet_patch(&self, minor: Option<u32>) -> Result<(), Refusal> {
-        check_kubelet_fields(&self.kubelet_patch.0, minor)
-            .map_err(|error| Refusal::of(KubeletPatch::ATTRIBUTE, error))
+        let patch = &self.kubelet_patch.0;
+        let refusal = |error| Refusal::of(KubeletPatch::ATTRIBUTE, error);
+        check_kubelet_fields(patch, minor).map_err(refusal)?;
+        check_names(kubelet_fields::unknown_inner_fields(patch), minor).map_err(refusal)
+    }
+
+    /// Returns the fields of the `KubeletConfiguration` that all nodes share, as a document.
+    pub fn shared_kubelet(&self) -> &Map<String, Json> {
+        &self.kubelet
     }
 
     /// Returns a field that is one of the [`INTERPRETED_FIELDS`] except for its case, and that one.
@@ -470,16 +477,16 @@ fn check_kubelet_fields(kubelet: &Map<String, Json>, minor: Option<u32>) -> Resu
     if let Some(detail) = kubelet_fields::type_error(kubelet) {
         return Err(Diagnostic::error("Invalid kubelet setting", detail));
     }
+    check_names(kubelet_fields::unknown_fields(kubelet), minor)
+}
+
+fn check_names(unknown: Vec<UnknownField>, minor: Option<u32>) -> Result<(), Diagnostic> {
     if minor > Some(kubelet_fields::MINOR_VERSION) {
         return Ok(());
     }
-    for name in kubelet.keys() {
-        if kubelet_fields::names().any(|known| known == name) {
-            continue;
-        }
-        let suggestion = did_you_mean(name, kubelet_fields::names());
+    for UnknownField { path, suggestion } in unknown {
         if suggestion.is_some() || minor.is_some() {
-            let detail = format!("A KubeletConfiguration has no field `{name}`.");
+            let detail = format!("A KubeletConfiguration has no field `{path}`.");
             return Err(Diagnostic::error("Unknown kubelet setting", detail).maybe_help(suggestion));
         }
     }

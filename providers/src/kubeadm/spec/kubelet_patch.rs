@@ -13,6 +13,7 @@ use super::registration::FirstNodeAttrs;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
 use crate::kube_formats::fields::{self, Fields};
+use crate::kube_formats::yaml::without_nulls;
 
 /// The directory that kubeadm gets as `--patches`.
 pub(crate) const DIRECTORY: &str = "/etc/kubernetes/quorate-patches";
@@ -27,6 +28,21 @@ const SHARED_FIELDS: [(&str, &str); 4] = [
     ("kind", "Quorate sets it"),
 ];
 
+/// The fields whose values kubeadm chooses. A patch that removed one would not bring back kubeadm's
+/// value, but the kubelet's default, with which a pod has no cluster DNS, for example.
+const FIELDS_OF_KUBEADM: [&str; 10] = [
+    "authentication.anonymous.enabled",
+    "authentication.webhook.enabled",
+    "authentication.x509.clientCAFile",
+    "authorization.mode",
+    "clusterDNS",
+    "clusterDomain",
+    "healthzBindAddress",
+    "healthzPort",
+    "rotateCertificates",
+    "staticPodPath",
+];
+
 attributes! {
     /// The settings of one kubelet.
     pub(crate) struct KubeletPatchAttrs {
@@ -36,7 +52,7 @@ attributes! {
     }
 }
 
-/// A JSON merge patch that deletes nothing: a map is merged, and any other value is replaced.
+/// A JSON merge patch: a map is merged, `null` removes a field, and any other value replaces it.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct KubeletPatch(pub Map<String, Json>);
 
@@ -47,7 +63,7 @@ impl KubeletPatch {
     /// Reads the [`KubeletPatchAttrs`] of an object. An unknown attribute counts as unset.
     ///
     /// # Errors
-    /// Fails if it is not a YAML map, or has a field that all nodes share.
+    /// Fails if it is not a YAML map, or if it has an [objection](KubeletPatch::objection).
     pub fn of(object: &Value) -> Result<KubeletPatch, Refusal> {
         KubeletPatch::parse(KubeletPatchAttrs::of(object).kubelet_patch())
     }
@@ -64,14 +80,24 @@ impl KubeletPatch {
     fn parse(yaml: Option<String>) -> Result<KubeletPatch, Refusal> {
         let Some(yaml) = yaml else { return Ok(KubeletPatch::default()) };
         let invalid = |detail: String| attrs::invalid(KubeletPatch::ATTRIBUTE, detail);
-        let patch = fields::parse_declared(&yaml)
+        let patch = quorate_engine::yaml::read(&yaml)
             .map_err(|error| invalid(format!("This is not a YAML map: {error}.")))?;
-        match SHARED_FIELDS.iter().find(|(field, _)| patch.contains_key(*field)) {
-            Some((field, why)) => {
-                Err(invalid(format!("A node or a pool cannot have its own `{field}`. {why}.")))
-            }
-            None => Ok(KubeletPatch(patch)),
+        let patch = KubeletPatch(patch);
+        match patch.objection() {
+            Some(why) => Err(invalid(format!("{why}."))),
+            None => Ok(patch),
         }
+    }
+
+    /// Says why no node can have this patch, if so.
+    pub fn objection(&self) -> Option<String> {
+        if let Some((field, why)) = SHARED_FIELDS.iter().find(|(it, _)| self.0.contains_key(*it)) {
+            return Some(format!("A node or a pool cannot have its own `{field}`. {why}"));
+        }
+        let removed = fields::null_paths(&self.0);
+        let is_removed = |field: &&str| removed.iter().any(|path| fields::is_in(field, path));
+        let field = FIELDS_OF_KUBEADM.into_iter().find(is_removed)?;
+        Some(format!("kubeadm gives each kubelet `{field}`, so it needs a value, and not null"))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -109,12 +135,13 @@ fn merge(document: &mut Map<String, Json>, patch: &Map<String, Json>) {
     for (name, value) in patch {
         match (document.get_mut(name), value) {
             (Some(Json::Object(inner)), Json::Object(patch)) => merge(inner, patch),
-            _ => drop(document.insert(name.clone(), value.clone())),
+            (_, Json::Null) => drop(document.remove(name)),
+            _ => drop(document.insert(name.clone(), without_nulls(value.clone()))),
         }
     }
 }
 
-/// Removes the fields that a `patch` at the path `prefix` replaces. A list can have many.
+/// Removes the fields that a `patch` at the path `prefix` replaces or removes. A list has many.
 fn remove_replaced(document: &mut Fields, prefix: &str, patch: &Map<String, Json>) {
     for (name, value) in patch {
         let path = format!("{prefix}{name}");
@@ -130,11 +157,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn maps_are_merged_and_lists_are_replaced() {
-        let map = |yaml: &str| fields::parse_declared(yaml).unwrap();
-        let shared = map("{a: {b: 1, c: 1}, list: [{x: 1}, {x: 2}], other: 1}");
-        let patch = KubeletPatch(map("{a: {c: 2}, list: [{x: 3}], other: null, new: 4}"));
-        let expected = map("{a: {b: 1, c: 2}, list: [{x: 3}], other: 1, new: 4}");
+    fn maps_are_merged_lists_are_replaced_and_null_removes() {
+        let map = |yaml: &str| -> Map<String, Json> { quorate_engine::yaml::read(yaml).unwrap() };
+        let shared = map("{a: {b: 1, c: 1, d: 1}, list: [{x: 1}, {x: 2}], other: 1}");
+        let patch = KubeletPatch(map("{a: {c: 2, d: null}, list: [{x: 3}], other: null, new: 4}"));
+        let expected = map("{a: {b: 1, c: 2}, list: [{x: 3}], new: 4}");
         assert_eq!(patch.applied_to(&shared), expected);
         assert_eq!(patch.applied_to_fields(&fields::of(&shared)), fields::of(&expected));
     }

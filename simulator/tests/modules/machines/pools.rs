@@ -30,7 +30,7 @@ fn with_inputs(inputs: &str) -> String {
 }
 
 /// Returns the cluster in which worker1 is in a pool with these `fields`, and has other `inputs`.
-fn pooled(fields: &str, inputs: &str) -> String {
+pub(super) fn pooled(fields: &str, inputs: &str) -> String {
     with_inputs(&format!(
         "workers = {{ {WORKER0} }}
          pools = {{ gpu = {{ workers = {{ {WORKER1} }}, {fields} }} }}
@@ -114,15 +114,21 @@ async fn invalid_pool_and_unsafe_move_are_refused() {
         "workers = {{ {WORKER0}, {WORKER1} }}\npools = {{ a = {{ workers = {{ {WORKER1} }} }} }}"
     );
     for (hcl, error) in [
-        (with_inputs("pools = [1]"), "Each pool needs `workers`"),
-        (with_inputs("pools = { a = {} }"), "Each pool needs `workers`"),
-        (with_inputs(r#"pools = { a = { workers = ["10.0.1.3"] } }"#), "Each pool needs `workers`"),
-        (with_inputs("pools = { Web = { workers = {} } }"), "The name of a pool"),
-        (with_inputs(r#"pools = { a = { workers = { w = "10.0.1.3:22" } } }"#), "without a user"),
-        (with_inputs(r#"pools = { a = { workers = { cp0 = "10.0.1.1" } } }"#), "listed twice"),
-        (with_inputs(&twice), "listed twice"),
-        (pooled("taint = []", ""), "only these fields"),
-        (pooled(r#"labels = ["a"]"#, ""), "must be maps"),
+        (with_inputs("pools = [1]"), "must be a map from pool name"),
+        (with_inputs("pools = { a = {}, b = { workers = {} } }"), "In pools.a: a pool needs"),
+        (with_inputs(r#"pools = { a = { workers = ["10.0.1.3"] } }"#), "In pools.a: a pool needs"),
+        (with_inputs("pools = { Web = { workers = {} } }"), "In pools.Web: the name of a pool"),
+        (
+            with_inputs(r#"pools = { a = { workers = { w = "10.0.1.3:22" } } }"#),
+            "pools.a.workers.w:",
+        ),
+        (
+            with_inputs(r#"pools = { a = { workers = { cp0 = "10.0.1.1" } } }"#),
+            "Listed twice: cp0.",
+        ),
+        (with_inputs(&twice), "Listed twice: worker1."),
+        (pooled("taint = []", ""), "In pools.gpu.taint: a pool can have only"),
+        (pooled(r#"labels = ["a"]"#, ""), "In pools.gpu.labels: this must be a map"),
         (pooled(r#"labels = { "a b" = "c" }"#, ""), "is not the key of a label"),
         (pooled(r#"labels = { a = "b c" }"#, ""), "the value of the label a"),
         (pooled(r#"labels = { "kubernetes.io/os" = "a" }"#, ""), "the kubelet sets"),
@@ -135,12 +141,14 @@ async fn invalid_pool_and_unsafe_move_are_refused() {
             "to `labels`",
         ),
         (pooled("kubelet_configuration = { maxPod = 1 }", ""), "maxPods"),
+        (pooled("kubelet_configuration = { logging = { verbosty = 1 } }", ""), "\"verbosity\"?"),
+        (pooled("kubelet_configuration = { authorization = null }", ""), "needs a value"),
         (
             pooled(r#"kubelet_configuration = { cgroupDriver = "cgroupfs" }"#, ""),
             "its own `cgroupDriver`",
         ),
         (pooled(r#"kubelet_version = "1.34.1""#, ""), "requires kubernetes_version"),
-        (held("1.34.1", "1.34"), "an exact release"),
+        (held("1.34.1", "1.34"), "In pools.gpu.kubelet_version: this must be an exact release"),
         (held("1.34.1", "1.34.2"), "newer than the cluster's"),
         (held("1.34.1", "1.30.9"), "no kubelet before 1.31"),
         (pooled("max_unavailable = 0", ""), "neither a whole number"),
@@ -150,12 +158,6 @@ async fn invalid_pool_and_unsafe_move_are_refused() {
     ] {
         assert_fails(cluster.apply(&hcl).await, &[error]);
     }
-    // Only the worker's own kubeadm knows the inner fields, so the plan leaves that worker out.
-    let misspelled = pooled("kubelet_configuration = { logging = { verbosty = 1 } }", "");
-    let planned = cluster.bench.plan(&misspelled).await;
-    assert!(!planned.is_complete && planned.steps.is_empty(), "{:?}", planned.steps);
-    let warnings = format!("{:?}", planned.unreached);
-    assert!(warnings.contains("verbosty"), "{warnings}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -301,6 +303,30 @@ async fn own_kubelet_settings_change_drift_and_roll_back_on_their_node_only() {
     cluster.apply(&without(&[])).await.unwrap();
     assert_eq!(cluster.max_pods(), [None; 4]);
     assert_eq!(worker.world().text(PATCH), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn null_takes_a_shared_kubelet_setting_from_a_pool_even_through_an_upgrade() {
+    let with = |version: &str, fields: &str| {
+        let shared = "kubelet_configuration = { maxPods = 90 }";
+        pooled(fields, &format!("kubernetes_version = {version:?}\n{shared}"))
+    };
+    let cluster = Cluster::create(&with(OLD, "")).await;
+    for version in [OLD, NEW] {
+        let hcl = with(version, "kubelet_configuration = { maxPods = null }");
+        cluster.apply(&hcl).await.unwrap();
+        assert_eq!(cluster.max_pods(), [Some(90), Some(90), Some(90), None]);
+        assert_eq!(cluster.bench.plan(&hcl).await.changes, NONE);
+    }
+    cluster.apply(&with(NEW, "")).await.unwrap();
+    assert_eq!(cluster.max_pods(), [Some(90); 4]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn status_knows_the_pool_of_each_worker() {
+    let cluster = Cluster::create(&pooled("", "")).await;
+    let pools = [("worker1".to_owned(), "gpu".to_owned())];
+    assert_eq!(status(&cluster.bench).await.kubernetes[0].pools, pools.into());
 }
 
 /// Applies, and returns the turns of worker1.

@@ -346,6 +346,23 @@ async fn workers_with_other_kubelet_settings_are_grouped_into_pools() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn worker_that_lacks_a_kubelet_setting_gets_a_pool_that_takes_it_away() {
+    let Stacked { cluster, .. } = Stacked::inherited(&THREE).await;
+    cluster.join_by_hand("cp3", "featureGates: {A: true}\n");
+    let settings = "maxPods: 30\nfeatureGates: {A: true, B: true}\n";
+    for name in THREE {
+        cluster.edit(name, "/var/lib/kubelet/config.yaml", "kind:", &format!("{settings}kind:"));
+    }
+    let running = cluster.discover().await.unwrap().control_plane.unwrap().running;
+    assert_eq!(running.unlisted_workers, NONE);
+    let pools = json!({ "pool1": {
+        "workers": { "cp3": address("cp3") },
+        "kubelet_configuration": { "maxPods": null, "featureGates": { "B": null } },
+    } });
+    assert!(running.inputs.contains(&("pools", (&pools).into())), "{running:?}");
+}
+
+#[tokio::test(start_paused = true)]
 async fn node_that_differs_is_named() {
     for (path, from, to, reason) in [
         (API_SERVER, "- --audit", "- --profiling=false\n    - --audit", "--profiling"),
