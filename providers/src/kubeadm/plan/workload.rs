@@ -61,7 +61,7 @@ impl KubernetesRollout {
         for (name, scheduling) in &self.survey.registered {
             for (app, obstacle) in &scheduling.stalls {
                 // A pod that fits nowhere else has come back to its node, so its app looks healthy.
-                // A worker can forge its own record, so that counts only for its own drain.
+                // That says nothing about the app's pods on other nodes.
                 let would_recur =
                     name == self.survey.registered_name(node) && *obstacle != Obstacle::NotReady;
                 let surveyed = self.survey.apps.as_ref().and_then(|apps| apps.get(app));

@@ -8,8 +8,10 @@ use quorate_engine::world::{Reply, WorldError};
 use quorate_providers::kubeadm::api::drain::{Afterward, ApiServer, Claims, Draining, NodeEdit};
 use quorate_providers::kubeadm::plan::turns::blocked_warning;
 use quorate_simulator::{App, Placement, Simulation};
-use serde_json::Value as Json;
+use serde_json::{Value as Json, json};
 
+use super::pools::pooled;
+use super::upgrades::{NEW, OLD};
 use super::{Cluster, NONE, assert_fails, descriptions, reboot, without};
 
 const WORKERS: [&str; 2] = ["worker0", "worker1"];
@@ -88,7 +90,7 @@ async fn pod_with_a_local_volume_is_awaited_after_the_uncordon() {
 async fn pod_that_does_not_come_back_to_its_node_stops_one_run() {
     let broken = App { start: Duration::from_secs(86_400), ..with_volumes() };
     let cluster = Cluster::with_app(broken, &["worker0"]).await;
-    assert_fails(cluster.roll(reboot(&WORKERS)).await, &[SHOP, "shop-0 is running, but not ready"]);
+    assert_fails(cluster.roll(reboot(&WORKERS)).await, &[SHOP, "shop-0 on worker0 is running"]);
     assert_eq!(cluster.cordoned(), NONE);
     assert_eq!(cluster.reboots(), [0, 0, 0, 1, 0]);
     cluster.roll(reboot(&WORKERS)).await.unwrap();
@@ -122,6 +124,56 @@ async fn app_that_was_only_slow_is_protected_again_once_it_is_ready() {
     tokio::time::sleep(Duration::from_secs(400)).await;
     assert_eq!(named(&cluster.roll(reboot(&["worker0"])).await.unwrap()), []);
     assert_eq!(cluster.outages(), NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn worker_cannot_have_an_app_given_up_by_forging_its_record() {
+    let cluster = Cluster::with_app(shop(), &["worker0"; 3]).await;
+    let record = json!({ "quorate/stalled": json!({ SHOP: "NotReady" }).to_string() });
+    let forged = ("worker1", "/metadata/annotations", record);
+    cluster.simulation.kubernetes(|api| api.forged.push(forged));
+    // A record counts on other nodes while its app lacks a pod, as during any of its updates.
+    let eviction = json!({ "deleteOptions": { "preconditions": { "uid": "shop-0.0" } } });
+    cluster.simulation.post("", &eviction).await.unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    assert_eq!(named(&cluster.roll(reboot(&["worker0"])).await.unwrap()), []);
+    assert_eq!(cluster.outages(), NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_that_waits_for_a_pod_on_another_worker_names_that_worker() {
+    let broken = App { start: Duration::from_secs(86_400), ..shop() };
+    let cluster = Cluster::with_app(broken, &ON_ONE_NODE).await;
+    assert_fails(cluster.roll(reboot(&["worker0"])).await, &["shop-0 on worker1 is running"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn drain_timeout_of_a_pool_bounds_the_waits_of_a_reboot_and_of_an_upgrade() {
+    // The default of five minutes is too long for the first row, and too short for the second.
+    for (timeout, start, is_enough) in [("1m", 90, false), ("10m", 400, true)] {
+        let at = |version: &str| {
+            let fields = format!("drain_timeout = {timeout:?}");
+            pooled(&fields, &format!("kubernetes_version = {version:?}"))
+        };
+        for is_upgrade in [false, true] {
+            let cluster = Cluster::create(&at(OLD)).await;
+            let app = App { start: Duration::from_secs(start), ..shop() };
+            cluster.simulation.workload(|workload| workload.apps.add(app, &["worker1"; 2]));
+            let result = if is_upgrade {
+                cluster.apply(&at(NEW)).await
+            } else {
+                cluster.roll(reboot(&["worker1"])).await.map(drop)
+            };
+            if is_enough {
+                result.unwrap();
+            } else {
+                assert_fails(result, &[SHOP, "drain_timeout"]);
+            }
+            assert_eq!(cluster.outages(), NONE);
+            cluster.assert_undisturbed();
+        }
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -213,9 +213,13 @@ impl Replica {
         self.pin.is_some() && self.node.is_none()
     }
 
-    /// Says why it does not serve, unless it does.
+    /// Says why it does not serve, unless it does. That names its node, which may be the cause: a
+    /// kubelet can report anything about its pods, and so hold up the drains of other nodes.
     pub fn problem(&self) -> Option<String> {
-        let name = &self.name;
+        let name = match &self.node {
+            Some(node) => format!("{} on {}", self.name, as_name(node)),
+            None => self.name.clone(),
+        };
         match &self.state {
             PodState::Ready => None,
             PodState::NotReady(why) => Some(format!("{name} {why}")),
@@ -275,9 +279,12 @@ impl PodState {
         if condition("Ready", "True").is_some() {
             return PodState::Ready;
         }
-        if let Some(unscheduled) = condition("PodScheduled", "False") {
-            // The rest is about the preemption of other pods.
-            let message = unscheduled.message.split(" preemption: ").next().unwrap_or_default();
+        // On a pod that has a node, this is not the scheduler's condition, but the kubelet's claim.
+        if pod["spec"]["nodeName"].is_null()
+            && let Some(unscheduled) = condition("PodScheduled", "False")
+        {
+            // The later sentences are about the preemption of other pods, and of their claims.
+            let message = unscheduled.message.split(". ").next().unwrap_or_default();
             return PodState::Unschedulable(format!("{:.MAX_NAME_LEN$}", plain(message)));
         }
         PodState::NotReady(status.why_not_ready())
@@ -353,6 +360,16 @@ mod tests {
         for name in ["", "..", "../../secrets/a", "web?watch=1"] {
             assert_eq!(path(name), None, "{name}");
         }
+    }
+
+    #[test]
+    fn kubelet_cannot_pass_its_pod_off_as_unschedulable() {
+        let message = "no room. no new claims to deallocate, preemption: no victims";
+        let condition = json!({ "type": "PodScheduled", "status": "False", "message": message });
+        let mut pod = json!({ "status": { "conditions": [condition] } });
+        assert_eq!(PodState::of(&pod), PodState::Unschedulable("no room".to_owned()));
+        pod["spec"]["nodeName"] = "w0".into();
+        assert_eq!(PodState::of(&pod), PodState::NotReady("has not started".to_owned()));
     }
 
     #[test]

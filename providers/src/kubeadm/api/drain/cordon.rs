@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::digest::sha256_hex;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
@@ -20,6 +21,12 @@ const EVICTING: &str = "quorate/evicting";
 /// The annotation with the [`Stalls`] of a node. It is in the cluster for the same reason as the
 /// cordon's: the next run may be another command, with another state.
 const STALLED: &str = "quorate/stalled";
+/// The label with the digest of that annotation. A kubelet can write any annotation of its Node,
+/// and could so have the drains of other nodes give up any app. It cannot write a label with this
+/// prefix. (kubernetes.io: "Admission Control in Kubernetes", `NodeRestriction`)
+const STALLED_DIGEST: &str = "node-restriction.kubernetes.io/quorate-stalled";
+/// The longest value of a label.
+const MAX_LABEL_LEN: usize = 63;
 
 /// The apps that have kept a drain waiting until its timeout, by their names.
 pub(crate) type Stalls = BTreeMap<String, Obstacle>;
@@ -66,7 +73,9 @@ pub(super) fn record_stalls(node: &mut Json, stalls: Stalls) {
     }
     let mut all = stalls_of(node);
     all.extend(stalls);
-    set(node, &["metadata", "annotations", STALLED], json!(all).to_string().into());
+    let record = json!(all).to_string();
+    set(node, &["metadata", "labels", STALLED_DIGEST], digest_of(&record).into());
+    set(node, &["metadata", "annotations", STALLED], record.into());
 }
 
 /// Undoes [`record_stalls`], once the node has had its turn.
@@ -74,10 +83,21 @@ pub(super) fn forget_stalls(node: &mut Json) {
     if let Some(Json::Object(annotations)) = node.pointer_mut("/metadata/annotations") {
         annotations.remove(STALLED);
     }
+    if let Some(Json::Object(labels)) = node.pointer_mut("/metadata/labels") {
+        labels.remove(STALLED_DIGEST);
+    }
 }
 
 fn stalls_of(node: &Json) -> Stalls {
-    annotation(node, STALLED).and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default()
+    let Some(record) = annotation(node, STALLED) else { return Stalls::new() };
+    if node["metadata"]["labels"][STALLED_DIGEST] != digest_of(record) {
+        return Stalls::new();
+    }
+    serde_json::from_str(record).unwrap_or_default()
+}
+
+fn digest_of(record: &str) -> String {
+    sha256_hex(record.as_bytes()).chars().take(MAX_LABEL_LEN).collect()
 }
 
 /// Returns true for a pod that has come to a node in spite of its drain.
@@ -137,5 +157,29 @@ impl Scheduling {
             .filter(|key| !key.starts_with("node.kubernetes.io/"));
         let taints = taints.map(str::to_owned).collect();
         Scheduling { ready, cordon, taints, stalls: stalls_of(node) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stall_of(app: &str) -> Stalls {
+        [(app.to_owned(), Obstacle::NotReady)].into()
+    }
+
+    #[test]
+    fn record_that_a_kubelet_has_edited_is_neither_read_nor_carried_over() {
+        let mut node = Json::Null;
+        record_stalls(&mut node, stall_of("first"));
+        assert_eq!(stalls_of(&node), stall_of("first"));
+
+        node["metadata"]["annotations"][STALLED] = json!(stall_of("forged")).to_string().into();
+        assert_eq!(stalls_of(&node), Stalls::new());
+        record_stalls(&mut node, stall_of("second"));
+        assert_eq!(stalls_of(&node), stall_of("second"));
+
+        forget_stalls(&mut node);
+        assert_eq!(node, json!({ "metadata": { "annotations": {}, "labels": {} } }));
     }
 }
