@@ -156,7 +156,7 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         let turns = plan.turns.iter().filter(is_listed);
         Some(some_of(turns.map(|turn| &turn.name))).filter(|names| !names.is_empty())
     };
-    let changes = names(|turn| turn.stops_member()).map(|names| format!("{verb} {names}"));
+    let changes = names(|turn| !turn.is_done()).map(|names| format!("{verb} {names}"));
     let command = before.map(|command| format!("As root, before each reboot: {command}"));
     let skipped =
         names(|turn| turn.is_done()).map(|names| format!("{names} (done by an earlier run)"));
@@ -180,7 +180,6 @@ fn summary(cluster: &str, verb: &str, before: Option<String>, plan: &Plan) -> Ve
         if downtime.is_some() {
             kubernetes.add_downtime_of_etcd();
         }
-        fields.extend(kubernetes.fields());
         downtimes.extend(kubernetes.downtime_lines(&order));
     }
     fields.extend([("Order", order.lines()), ("Downtime", downtimes)]);

@@ -131,7 +131,24 @@ pub fn describe_kubernetes(cluster: &Value, objects: &[&PlannedObject]) -> Strin
     if !workers.is_empty() {
         line += &format!(", and {}: {}", count(workers.len(), "worker"), names(&workers));
     }
+    let pools = describe_pools(objects);
+    if !pools.is_empty() {
+        line += &format!(". Pools: {}", some_of(pools));
+    }
     line
+}
+
+/// Names each pool among the `objects` of a cluster, with its size: `gpu (2 workers)`.
+fn describe_pools(objects: &[&PlannedObject]) -> Vec<String> {
+    let mut sizes: BTreeMap<&str, usize> = BTreeMap::new();
+    for object in objects {
+        if ResourceType::of(&object.addr) == ResourceType::KubeadmNode
+            && let Some(pool) = object.change.after().and_then(|node| text(node, "pool"))
+        {
+            *sizes.entry(pool).or_default() += 1;
+        }
+    }
+    sizes.into_iter().map(|(pool, size)| format!("{pool} ({})", count(size, "worker"))).collect()
 }
 
 /// Returns the attributes of the new objects of a type that change their host or the state.

@@ -15,7 +15,7 @@ use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
 use super::groups::grouped;
 use super::new_cluster::creates_kubernetes;
-use super::objects::{has_notes_in_summary, host_of, is_kubeadm, is_user};
+use super::objects::{has_notes_in_summary, host_of, is_kubeadm, is_user, text};
 use super::resource_type::ResourceType;
 use super::settings::{Baseline, Comparison, Setting};
 use super::{creation, folded};
@@ -55,7 +55,7 @@ pub fn changes(
     // The state records a new version at once, although no node may get it from this plan.
     let mut reported = nodes.iter().flat_map(|node| &node.changes);
     let has_upgrade = reported.any(|change| matches!(change.action, NodeAction::Upgrade(_)));
-    let mut changes = settings(existing, upgrade.is_some() || has_upgrade);
+    let mut changes = settings(existing, upgrade.is_some() || has_upgrade, nodes);
     changes.extend(upgrade);
     changes.extend(kubelets_of_pools(nodes));
     changes.extend(notes(objects));
@@ -156,6 +156,7 @@ fn release_switch(nodes: &[NodeReport]) -> Option<Described> {
 fn settings<'c>(
     comparisons: impl Iterator<Item = &'c Comparison<'c>>,
     omits_version: bool,
+    nodes: &[NodeReport],
 ) -> Vec<Described> {
     let mut lines = BTreeSet::new();
     let mut of_some_nodes = Vec::new();
@@ -169,6 +170,9 @@ fn settings<'c>(
             let is_version =
                 ["kubernetes_version", "emulating_version"].contains(&&*setting.attribute);
             if omits_version && is_version {
+                continue;
+            }
+            if setting.attribute == "kubelet_version" && moves_its_kubelet(comparison, nodes) {
                 continue;
             }
             if !is_routine(comparison, setting) {
@@ -190,6 +194,14 @@ fn settings<'c>(
         lines.push((ChangeKind::Reconfigure, format!("Change {names} (see Access below)")));
     }
     lines
+}
+
+/// Returns true if [`kubelets_of_pools`] has a line for the node of an object.
+fn moves_its_kubelet(comparison: &Comparison<'_>, nodes: &[NodeReport]) -> bool {
+    let name = comparison.after().and_then(|object| text(object, "node_name"));
+    let own = nodes.iter().filter(|node| Some(node.name.as_str()) == name);
+    own.flat_map(NodeReport::actions)
+        .any(|action| matches!(action, NodeAction::Upgrade(upgrade) if upgrade.state.is_of_pool()))
 }
 
 /// `--oidc-issuer-url`, `the volume audit`, `policy.yaml`. `Access` has the whole path.

@@ -11,9 +11,10 @@ use crate::wording::text::count;
 /// The maximum number of objects to list per host. The rest are counted.
 const MAX_LISTED: usize = 20;
 
-/// Returns the rows for each unreachable host and its objects.
+/// Returns the rows for each unreachable host and its objects. A worker in repair has none: the
+/// operator expects all of it to be skipped, and the summary names it.
 pub fn unreached(plan: &Plan) -> Vec<Row> {
-    plan.unreached.iter().flat_map(rows).collect()
+    plan.unreached.iter().filter(|host| !host.is_in_repair).flat_map(rows).collect()
 }
 
 /// Says what waits for each unreachable host, and which edit releases it.

@@ -82,11 +82,16 @@ fn hcl(inputs: &str) -> String {
     )
 }
 
-async fn running(hcl: &str) -> SimulatedCluster {
+fn fresh() -> SimulatedCluster {
     let cluster = SimulatedCluster::of(&HOSTS);
     for unit in ["containerd.service", "haproxy.service"] {
         cluster.fakes[3].unit(unit, "active", "enabled", &[]);
     }
+    cluster
+}
+
+async fn running(hcl: &str) -> SimulatedCluster {
+    let cluster = fresh();
     let made = cluster.run(hcl, Goal::Converge, NOW, true).await;
     assert!(made.outcome.is_some_and(|outcome| outcome.is_complete()), "{:?}", made.diagnostics);
     cluster
@@ -308,6 +313,29 @@ async fn many_new_workers_are_counted() {
     assert!(words.contains("can be placed on 33 workers"), "{plan}");
     assert!(words.contains("kubelet_configuration.readOnlyPort"), "{plan}");
     assert!(words.contains("and 23 more)") && !words.contains("web29"), "{plan}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn field_that_a_pool_takes_away_is_shown() {
+    let with = |fields: &str| {
+        let inputs = format!(
+            r#"kubelet_configuration = {{ protectKernelDefaults = true }}
+            pools = {{ gpu = {{ workers = {{ w1 = "10.0.1.4", w2 = "10.0.1.5" }}, {fields} }} }}"#
+        );
+        hcl(&inputs).replace("workers = local.workers", r#"workers = { w0 = "10.0.1.3" }"#)
+    };
+    let without_field = with("kubelet_configuration = { protectKernelDefaults = null }");
+    let plan = running(&with("")).await.plan(&without_field, Goal::Converge, NOW).await;
+    golden("kubernetes-pool-loses-field", summary(&plan));
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_cluster_names_its_pools() {
+    let pool = r#"pools = { gpu = { workers = { w1 = "10.0.1.4", w2 = "10.0.1.5" } } }"#;
+    let hcl = hcl(pool).replace("workers = local.workers", r#"workers = { w0 = "10.0.1.3" }"#);
+    let plan = fresh().plan(&hcl, Goal::Converge, NOW).await;
+    let words = Vec::from_iter(summary(&plan).split_whitespace()).join(" ");
+    assert!(words.contains("3 workers: w0, w1, w2. Pools: gpu (2 workers)"), "{plan}");
 }
 
 #[tokio::test(start_paused = true)]
