@@ -179,7 +179,7 @@ pub(crate) fn status(wait: RestartWait, replies: &[Reply]) -> WaitStatus {
         (RestartWait::AnotherServes, []) => WaitStatus::unevaluated(),
         (RestartWait::Replaced, _) if replies.iter().all(node::runs) => WaitStatus::Met,
         (RestartWait::Replaced, _) => {
-            WaitStatus::Pending("the kubelet has not started all".to_owned())
+            WaitStatus::Pending("the kubelet has not started all new components".to_owned())
         }
         (RestartWait::PreviousExited, [Reply::Processes(all), Reply::Processes(newer)])
             if all.iter().all(|pid| newer.contains(pid)) =>
@@ -208,7 +208,9 @@ fn may_restart(restarting: &Reply, others: &[Reply]) -> WaitStatus {
 pub(crate) fn has_started(replies: &[Reply]) -> WaitStatus {
     let why = match replies {
         [process, readiness] if is_ready(process, readiness) => return WaitStatus::Met,
-        [process, _] if !node::runs(process) => "the kubelet has not started it".to_owned(),
+        [process, _] if !node::runs(process) => {
+            "the kubelet has not started the API server".to_owned()
+        }
         [_, Reply::Http { status, .. }] => format!("/readyz returns status {status}"),
         [_, Reply::Failed(failure)] => failure.message.clone(),
         [_, Reply::Value(why)] => why.as_str().unwrap_or_default().to_owned(),

@@ -160,7 +160,7 @@ pub(crate) fn status(awaited: NodeWait, step: &Step, replies: &[Reply]) -> WaitS
         }
         (NodeWait::Listening, [process, response, log @ ..]) => {
             let status = match response {
-                _ if !node::runs(process) => pending("the kubelet has not started it"),
+                _ if !node::runs(process) => pending("the kubelet has not started the component"),
                 Reply::Http { .. } => WaitStatus::Met,
                 _ => pending("it is not listening yet"),
             };
