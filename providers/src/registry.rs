@@ -10,7 +10,7 @@ use crate::downloads::{Product, ReleaseData};
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, revocations, safeguards};
 use crate::kubeadm::{
-    KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
+    KubeProxy, KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
     KubernetesUser, RollingMachines,
 };
 use crate::kubelet::KubeletDropin;
@@ -46,6 +46,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmCluster))
         .resource(Arc::new(KubeadmJoin))
         .resource(Arc::new(KubeadmNode))
+        .resource(Arc::new(KubeProxy))
         .resource(Arc::new(KubernetesManifest))
         .resource(Arc::new(KubernetesUser))
         .machines(Arc::new(RollingMachines))

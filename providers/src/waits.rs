@@ -18,6 +18,7 @@ use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::{in_effect, startup};
 use crate::kubeadm::plan::service;
+use crate::kubeadm::resource::kube_proxy::steps::ProxyWorks;
 use crate::kubeadm::resource::manifest::pod_network;
 use crate::kubeadm::resource::{cluster, join, node_config, readiness};
 use crate::kubeadm::turn::restart;
@@ -79,6 +80,9 @@ waits! {
         PodNetwork(pod_network::NetworkWait),
         Setup(node::SetupWait),
 
+        // The add-ons.
+        KubeProxy(ProxyWorks),
+
         // The turn of a running node.
         Drain(drain::DrainWait),
         InEffect(in_effect::InEffect),
@@ -116,6 +120,8 @@ pub(crate) fn status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatu
         Wait::NewNode(new_node) => new_node.status(replies),
         Wait::PodNetwork(wait) => pod_network::status(&wait, replies),
         Wait::Setup(wait) => node::status(wait, replies),
+
+        Wait::KubeProxy(wait) => wait.status(replies),
 
         Wait::Drain(wait) => drain::status(&wait, replies),
         Wait::InEffect(in_effect::InEffect) => in_effect::status(replies),

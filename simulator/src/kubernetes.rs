@@ -14,6 +14,7 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 
 use super::api_proxy::ApiProxies;
+use super::kube_proxy::KubeProxies;
 use super::kubeadm::{self, KUBELET_CONFIG, crashes, manifest_path};
 use super::objects::Objects;
 use super::{Inner, Simulation, upgrade};
@@ -66,6 +67,7 @@ pub struct Kubernetes {
     pub(super) stored_minor: u32,
     pub(super) objects: Objects,
     pub(super) proxies: ApiProxies,
+    pub(super) kube_proxies: KubeProxies,
     /// The Node objects that have a host, by that host.
     nodes: BTreeMap<String, Node>,
 }
@@ -303,7 +305,10 @@ impl Inner {
 
     fn probe(&self, host: &str, world: &World, url: &str) -> Reply {
         let probed = PORTS.into_iter().find(|(_, port)| url.contains(&format!(":{port}/")));
-        let Some((name, port)) = probed else { return Reply::Absent };
+        let Some((name, port)) = probed else {
+            let Some(node) = self.kubernetes.nodes.get(host) else { return Reply::Absent };
+            return self.kubernetes.kube_proxies.answer(&node.name, url);
+        };
         let manifest = manifest(world, name);
         let has_moved = flag_in(manifest, "secure-port").is_some_and(|set| set.parse() != Ok(port));
         // The mode `AlwaysAllow` turns anonymous requests off.
@@ -340,6 +345,13 @@ impl Inner {
             ["persistentvolumes", ..] => {
                 Some(json!({ "items": self.workload.apps.volume_objects() }))
             }
+            // Only the pods of kube-proxy are read with a selector.
+            ["pods", "kube-system", ..] if parameters.contains("fieldSelector") => {
+                let nodes = self.kubernetes.registered();
+                let pods = nodes.map(|(_, node)| self.kubernetes.kube_proxies.pod(&node.name));
+                Some(json!({ "items": Vec::from_iter(pods) }))
+            }
+            ["kube-proxy", "configmaps", ..] => self.kubernetes.kube_proxies.config_map.clone(),
             ["pods", namespace, "namespaces", ..] => {
                 Some(json!({ "items": self.kubernetes.objects.pods_in(namespace) }))
             }

@@ -16,6 +16,7 @@ mod files;
 mod firewall;
 mod hand_made;
 mod host;
+mod kube_proxy;
 mod kubeadm;
 mod kubernetes;
 mod node_watch;
@@ -42,6 +43,7 @@ use quorate_providers::etcd_api::{
 use quorate_providers::kube_formats::kubelet::DROP_IN_PATH;
 use quorate_providers::kubeadm::api::bindings::SetBinding;
 use quorate_providers::kubeadm::api::drain::NodeEdit;
+use quorate_providers::kubeadm::api::kube_proxy::ProxyChange;
 use quorate_providers::kubeadm::api::objects::ApplyObject;
 use quorate_providers::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use quorate_providers::kubeadm::{FlagsEdit, ManifestEdit};
@@ -66,6 +68,7 @@ pub use self::auth::unknown_user_denials;
 pub use self::data::revision;
 pub use self::events::SwappedField;
 pub use self::firewall::{FIREWALL_UNIT, FirewallRules};
+pub use self::kube_proxy::{KubeProxies, ProxyFault};
 pub use self::kubeadm::ConfigMaps;
 pub use self::kubernetes::Kubernetes;
 pub use self::node_watch::NodeReport;
@@ -765,6 +768,9 @@ impl ServiceSimulator for Simulation {
             }
             if let Ok(request) = SetBinding::deserialize(&call["SetBinding"]) {
                 return self.inner().kubernetes.objects.set_binding(request);
+            }
+            if let Ok(change) = ProxyChange::deserialize(&call["ChangeKubeProxy"]) {
+                return self.change_kube_proxy(&change);
             }
             if let Some(node) = call["RestartFlannel"].as_str() {
                 self.inner().kubernetes.objects.cut_off.remove(node);

@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 28] = examples![
+const EXAMPLES: [(&str, &str); 29] = examples![
     "container_runtime",
     "data.cni_plugins_release",
     "data.containerd_release",
@@ -45,6 +45,7 @@ const EXAMPLES: [(&str, &str); 28] = examples![
     "host_kernel",
     "host_package",
     "host_system_user",
+    "kube_proxy",
     "kubeadm_cluster",
     "kubeadm_external_etcd",
     "kubeadm_join",

@@ -17,7 +17,7 @@ use super::node_changes;
 use super::objects::is_kubeadm;
 use super::settings::Comparison;
 use super::timeline::Timeline;
-use super::{kubernetes, node_reports};
+use super::{kube_proxy, kubernetes, node_reports};
 use crate::wording::text::some_of;
 
 const ONE_NODE_AT_A_TIME: &str =
@@ -49,6 +49,9 @@ pub struct KubernetesSummary {
     /// True if a manifest gives the cluster new or changed objects.
     #[serde(skip)]
     applies_manifest: bool,
+    /// Where Services do not work while kube-proxy changes its mode.
+    #[serde(skip)]
+    downtime_of_services: Option<String>,
     /// What does not serve meanwhile, with the apps that are named.
     pub downtime: Option<String>,
 }
@@ -116,7 +119,11 @@ impl KubernetesSummary {
                 continue;
             }
             let applies_manifest = own.iter().copied().any(applies_manifest);
-            let summary = KubernetesSummary::new(name.clone(), condition, changes, &order);
+            let mut summary = KubernetesSummary::new(name.clone(), condition, changes, &order);
+            if !summary.is_new() {
+                summary.downtime_of_services = kube_proxy::downtime(&own);
+                summary.join_downtimes();
+            }
             summaries.push(KubernetesSummary { nodes, applies_manifest, ..summary });
         }
         summaries
@@ -149,6 +156,7 @@ impl KubernetesSummary {
             lost,
             downtime_of_cluster: downtime(condition, &changes, order),
             applies_manifest: false,
+            downtime_of_services: None,
             downtime: None,
             changes,
         };
@@ -158,6 +166,7 @@ impl KubernetesSummary {
 
     fn join_downtimes(&mut self) {
         let mut sentences = Vec::from_iter(self.downtime_of_cluster.clone());
+        sentences.extend(self.downtime_of_services.clone());
         sentences.extend(self.apps.outages());
         self.downtime = if sentences.is_empty() { None } else { Some(sentences.join(". ")) };
     }
@@ -193,7 +202,8 @@ impl KubernetesSummary {
         if self.applies_manifest && !self.is_new() {
             first += ". Unknown for pods: Quorate cannot tell what a manifest does to them";
         }
-        [first].into_iter().chain(self.apps.lines()).collect()
+        let services = self.downtime_of_services.clone();
+        [first].into_iter().chain(services).chain(self.apps.lines()).collect()
     }
 
     /// Records that the cluster's etcd is or becomes unavailable, which no spare API server hides.

@@ -8,12 +8,14 @@ use quorate_engine::quorum::ClusterCondition;
 use quorate_engine::value::Value;
 use quorate_providers::attrs;
 use quorate_providers::builtin_block::is_in_snapshot_job;
+use quorate_providers::kubeadm::resource::kube_proxy::Declared;
 use quorate_providers::kubeadm::resource::{join, manifest};
 use quorate_providers::kubeadm::spec::{api_proxy, pod_ranges};
 use serde::Serialize;
 use serde_json::Value as Json;
 
 use super::access::is_flannel_of_init;
+use super::kube_proxy::is_kube_proxy;
 use super::new_cluster::{cluster_fields, creates_kubernetes, first_node};
 use super::objects::{is_member_or_node, previous, text};
 use super::preparation;
@@ -168,6 +170,10 @@ fn order(plan: &Plan, cluster: &PlannedObject, creates_etcd: bool) -> String {
     let own = plan.objects.iter().filter(|object| object.addr.module == cluster.addr.module);
     if own.clone().filter(|object| is_member_or_node(object)).count() > 1 {
         steps.push("join the other nodes".to_owned());
+    }
+    let kube_proxy = own.clone().find(|object| is_kube_proxy(object));
+    if let Some(settings) = kube_proxy.and_then(|object| object.change.after()) {
+        steps.push(format!("give kube-proxy {}", Declared::of(settings).describe()));
     }
     for object in
         own.filter(|object| ResourceType::of(&object.addr) == ResourceType::KubernetesManifest)

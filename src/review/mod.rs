@@ -17,6 +17,7 @@ mod field;
 mod folded;
 mod groups;
 mod headline;
+mod kube_proxy;
 pub mod kubernetes;
 mod member_release;
 mod new_cluster;

@@ -14,6 +14,7 @@ use quorate_providers::kubeadm::resource::{cluster, manifest};
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
 use super::groups::grouped;
+use super::kube_proxy::is_kube_proxy;
 use super::new_cluster::creates_kubernetes;
 use super::objects::{has_notes_in_summary, host_of, is_kubeadm, is_user, text};
 use super::resource_type::ResourceType;
@@ -62,6 +63,7 @@ pub fn changes(
     changes.extend(membership(nodes));
     changes.extend(etcd_certificates(objects));
     changes.extend(dropped_manifests(objects));
+    changes.extend(dropped_kube_proxy(objects));
     changes.extend(firewall);
     changes.extend(changed_users(objects));
 
@@ -162,6 +164,10 @@ fn settings<'c>(
     let mut of_some_nodes = Vec::new();
     let mut under_access = BTreeSet::new();
     for comparison in comparisons {
+        // Its notes compare the settings with the cluster's, which the state may not have.
+        if is_kube_proxy(comparison.object) {
+            continue;
+        }
         if !is_kubeadm(comparison.object) {
             lines.extend(of_settings(comparison));
             continue;
@@ -284,7 +290,7 @@ fn membership(reports: &[NodeReport]) -> Vec<Described> {
 /// Such a change has no step, but nothing repairs those objects afterward.
 fn dropped_manifests(objects: &[&PlannedObject]) -> Option<Described> {
     // The objects of a cluster that goes need no mention.
-    if objects.iter().any(|object| is_managed_cluster(object) && object.change.after().is_none()) {
+    if removes_cluster(objects) {
         return None;
     }
     let manifests = objects
@@ -298,6 +304,20 @@ fn dropped_manifests(objects: &[&PlannedObject]) -> Option<Described> {
     }
     let line = format!("Stop applying the manifest {}. Its objects stay", some_of(names));
     Some((ChangeKind::Reconfigure, line))
+}
+
+/// Removing the input does not bring back the defaults, as a reader might expect.
+fn dropped_kube_proxy(objects: &[&PlannedObject]) -> Option<Described> {
+    let object = objects.iter().find(|object| is_kube_proxy(object))?;
+    if object.change.after().is_some() || removes_cluster(objects) {
+        return None;
+    }
+    let line = "Stop managing the settings of kube-proxy. They stay as they are";
+    Some((ChangeKind::Reconfigure, line.to_owned()))
+}
+
+fn removes_cluster(objects: &[&PlannedObject]) -> bool {
+    objects.iter().any(|object| is_managed_cluster(object) && object.change.after().is_none())
 }
 
 /// The first certificate of a node is part of its join.

@@ -49,7 +49,8 @@ pub fn is_kubeadm(object: &PlannedObject) -> bool {
 
 /// Returns true if the summary lists the notes of an object as changes.
 pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
-    is_kubeadm(object) || ResourceType::of(&object.addr) == ResourceType::KubernetesManifest
+    use ResourceType::{KubeProxy, KubernetesManifest};
+    is_kubeadm(object) || matches!(ResourceType::of(&object.addr), KubeProxy | KubernetesManifest)
 }
 
 /// Returns the drift that a plan reports as a change outside of Quorate.

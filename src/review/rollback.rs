@@ -302,10 +302,25 @@ impl Review<'_> {
         }
     }
 
+    /// A setting of kube-proxy that is no longer declared stays as it is.
+    fn kube_proxy(&mut self, comparison: &Comparison<'_>) {
+        let has_steps = !comparison.object.change.steps().is_empty();
+        if has_steps && comparison.settings.iter().any(|setting| setting.old.is_none()) {
+            let how = "Set the previous values in `kube_proxy_configuration`, and apply. Removing \
+                       a field there does not undo it";
+            self.verdicts.manual.push(how.into());
+        } else if comparison.after().is_none() || !comparison.settings.is_empty() {
+            self.verdicts.has_proven_change = true;
+        }
+    }
+
     fn settings(&mut self, comparison: &Comparison<'_>) {
         let object = comparison.object;
         if comparison.resource_type() == ResourceType::KubernetesUser {
             return self.user(object);
+        }
+        if comparison.resource_type() == ResourceType::KubeProxy {
+            return self.kube_proxy(comparison);
         }
         if comparison.resource_type() == ResourceType::KubernetesManifest {
             let declared = |side: Option<&Value>| side?.attr("manifest").cloned();

@@ -40,7 +40,7 @@ fn kubernetes_modules_import_only_lower_layers() {
 
 #[test]
 fn kubernetes_resources_import_only_lower_layers() {
-    let layers = "readiness external_etcd cluster join node_config manifest user";
+    let layers = "readiness external_etcd cluster join node_config manifest kube_proxy user";
     assert_layers("providers", &["kubeadm", "resource"], layers);
 }
 
@@ -63,9 +63,9 @@ fn review_modules_import_only_lower_layers() {
     let layers = "detail field groups row schemas resource_type pem value text_diff value_diff \
                   objects action causes attributes member_release new_cluster removed_machines \
                   settings access folded sections object_diff pieces headline ca_rotation \
-                  kubernetes rollout node_reports offline unreached earlier_data sealed_keys \
-                  data_loss preparation timeline creation changes new_quorate node_changes \
-                  apps control_plane rollback overview summary";
+                  kube_proxy kubernetes rollout node_reports offline unreached earlier_data \
+                  sealed_keys data_loss preparation timeline creation changes new_quorate \
+                  node_changes apps control_plane rollback overview summary";
     assert_layers(".", &["review"], layers);
 }
 

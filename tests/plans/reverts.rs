@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_providers::kubeadm::api::kube_proxy::ProxyConfig;
+
 use crate::readme_cluster::*;
 use crate::running::SimulatedCluster;
 
@@ -42,6 +44,7 @@ struct Cluster {
     voters: Vec<String>,
     /// The taints of each node.
     nodes: BTreeMap<String, serde_json::Value>,
+    kube_proxy: Option<ProxyConfig>,
     /// The lines of each file, by host and path.
     files: BTreeMap<(usize, String), Vec<String>>,
 }
@@ -66,7 +69,8 @@ impl Cluster {
             let own = taints.remove(&name).unwrap_or_default();
             nodes.insert(name, own);
         }
-        Cluster { voters, nodes, files }
+        let kube_proxy = simulated.simulation.kube_proxies(|proxies| proxies.config());
+        Cluster { voters, nodes, kube_proxy, files }
     }
 
     /// Lists the files that differ, each with the first line that does.
@@ -107,6 +111,7 @@ async fn assert_reverts(base: &[Edit], changes: &[&[Edit]]) {
         cluster.apply(&original).await;
         let after = Cluster::of(&cluster);
         assert_eq!((&after.voters, &after.nodes), (&before.voters, &before.nodes), "{change:?}");
+        assert_eq!(after.kube_proxy, before.kube_proxy, "{change:?}");
         assert_eq!(after.differences(&before), [""; 0], "{change:?}");
         assert!(cluster.planned(&original).await.is_no_op(), "{change:?}");
     }
@@ -168,6 +173,14 @@ async fn registries() {
     let declared = ("runc_version ", mirror);
     assert_reverts(&[], &[&[declared]]).await;
     assert_reverts(&[declared], &[&[("a.example", "b.example")]]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn declared_settings_of_kube_proxy() {
+    let input = r#"kube_proxy_configuration = { mode = "iptables", metricsBindAddress = "[::]:9" }
+        encryption_keys "#;
+    let changes: [&[Edit]; 2] = [&[(r#""iptables","#, r#""nftables","#)], &[("[::]:9", "[::]:8")]];
+    assert_reverts(&[("encryption_keys ", input)], &changes).await;
 }
 
 #[tokio::test(start_paused = true)]

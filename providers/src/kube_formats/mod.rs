@@ -9,6 +9,7 @@ pub(crate) mod duration;
 pub mod encryption;
 pub mod fields;
 pub(crate) mod flag_files;
+pub mod kube_proxy;
 pub mod kubeadm_config;
 pub mod kubelet;
 pub(crate) mod kubelet_fields;

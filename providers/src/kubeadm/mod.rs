@@ -9,7 +9,7 @@
 //! | `encryption` | The rules for the keys that encrypt Secrets |
 //! | `observe` | What a node has: its state, its health, its files and its drift |
 //! | `turn` | The change that a node gets, its place in the order, and the steps around it |
-//! | `resource` | The six resource types |
+//! | `resource` | The seven resource types |
 //! | `status` | The reports of all nodes of a cluster |
 //! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
 //! | `plan` | The planner of the nodes: their phases, their turns, and the reports on them |
@@ -42,6 +42,7 @@ pub use self::resource::external_etcd::KubeadmExternalEtcd;
 pub(crate) use self::resource::external_etcd::{UsedEtcd, switch_to_external_etcd};
 pub use self::resource::join::KubeadmJoin;
 pub use self::resource::join::flags_file::FlagsEdit;
+pub use self::resource::kube_proxy::KubeProxy;
 pub use self::resource::manifest::KubernetesManifest;
 pub use self::resource::node_config::KubeadmNode;
 pub(crate) use self::resource::node_config::versions::starts_upgrade;

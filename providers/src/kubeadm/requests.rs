@@ -12,6 +12,7 @@ use crate::kubeadm::api::bindings::{BindingsQuery, SetBinding};
 use crate::kubeadm::api::client::ClientCall;
 use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
 use crate::kubeadm::api::dry_run::DryRun;
+use crate::kubeadm::api::kube_proxy::ProxyChange;
 use crate::kubeadm::api::network::{NetworkQuery, RestartFlannel, SpreadDns};
 use crate::kubeadm::api::objects::{ApplyObject, ObjectsQuery};
 use crate::kubeadm::api::request::NodeRequest;
@@ -74,6 +75,8 @@ impl ApiServerCall {
         } else if let Some(request) = self.of_kind::<SetBinding>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<RestartFlannel>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<ProxyChange>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<SpreadDns>() {
             Box::pin(request.run(caller)).await

@@ -35,8 +35,9 @@ const IDS: [(&str, &str); 14] = [
 ];
 
 /// The types that the tests of all other types do not import. Some need no import.
-const NOT_IMPORTED: [&str; 7] = [
+const NOT_IMPORTED: [&str; 8] = [
     "container_runtime",
+    "kube_proxy",
     "kubernetes_manifest",
     "kubernetes_user",
     "pki_ca",

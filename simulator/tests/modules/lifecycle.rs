@@ -89,6 +89,10 @@ pub(crate) fn hcl(revision: u32) -> String {
           nodes    = {{ cp = data.host.fake }}
           manifest = "{{apiVersion: v1, kind: Namespace, metadata: {{name: a{revision}}}}}"
         }}
+        resource "kube_proxy" "this" {{
+          metrics_bind_address = "0.0.0.0:900{revision}"
+          nodes                = {{ cp = data.host.fake }}
+        }}
         resource "kubernetes_user" "ada" {{
           name         = "ada"
           cluster_role = {revision} == 1 ? "view" : "edit"

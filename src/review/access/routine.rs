@@ -158,6 +158,11 @@ pub fn is_routine(comparison: &Comparison<'_>, setting: &Setting) -> bool {
     }
     match (comparison.resource_type(), setting.attribute.as_str()) {
         (_, "cluster_configuration") => is_routine_cluster_field(setting),
+        // A setting that is no longer declared stays as it is.
+        (KubeProxy, _) if setting.new.is_none() => true,
+        // The other modes open NodePorts on more addresses.
+        (KubeProxy, "mode") => setting.old_text() != Some("nftables"),
+        (KubeProxy, _) => setting.new_text().is_some_and(|new| new.starts_with("127.0.0.1:")),
         (HostKernel, "sysctls") => setting.key.starts_with("fs.inotify."),
         (ContainerRuntime, "containerd" | "runc" | "cni_plugins") => setting.key == "version",
         (_, "kubelet_configuration" | "kubelet_patch") => is_routine_kubelet_field(setting),

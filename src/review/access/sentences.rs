@@ -163,6 +163,8 @@ fn subject(comparison: &Comparison<'_>, setting: &Setting) -> (AccessKind, Strin
         (PkiCertificate, _) => {
             return (Certificate, format!("The certificate {}", own("cert_path")));
         }
+        (KubeProxy, "mode") => (Listener, "Where NodePorts are open"),
+        (KubeProxy, _) => (Listener, "Where kube-proxy serves metrics without authentication"),
         (KubeletDropin | KubernetesManifest, _) => (Kubernetes, "Kubernetes"),
         (other, _) if other.is_kubeadm() => (Kubernetes, "Kubernetes"),
         _ => return (Host, addr.config().to_string()),

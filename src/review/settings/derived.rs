@@ -205,7 +205,7 @@ fn is_derived_by_module(comparison: &Comparison<'_>, setting: &Setting) -> bool 
         // The `kubeadm_node` of a running node shows it.
         (KubeadmJoin, "kubelet_patch") => !comparison.is_new(),
         // These take the user's inputs as they are. Other new objects only connect the module.
-        (PkiCa | KubeadmCluster, _) | (HostPackage, "names") => false,
+        (PkiCa | KubeadmCluster | KubeProxy, _) | (HostPackage, "names") => false,
         _ => comparison.is_new(),
     }
 }

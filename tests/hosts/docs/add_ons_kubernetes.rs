@@ -1,12 +1,12 @@
-//! Whether the README's cluster is ready for pods: its registries, its runtime, its DNS and its pod
-//! network.
+//! Whether the README's cluster is ready for pods: its registries, its runtime, its DNS, its pod
+//! network and its kube-proxy.
 
 use std::fs;
 use std::process::{Child, Stdio};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 
-use super::reader::{assert_contains, script};
+use super::reader::{Reader, assert_contains, script};
 use super::shared_cluster::{Layout, SharedCluster, directory};
 use crate::kubernetes::until;
 use crate::{judge, lab};
@@ -14,6 +14,7 @@ use crate::{judge, lab};
 const HOSTS: [&str; 3] = ["h1", "h2", "h3"];
 const OPERATOR: &str = "10.77.0.1";
 const APPLY: &str = "quorate apply -auto-approve";
+const NFTABLES: &str = r#"mode = "nftables""#;
 
 /// A registry on the operator's machine, with the login `ada:hunter2` and a private CA.
 struct Registry(Child);
@@ -191,12 +192,78 @@ fn deleted_node_gets_its_pod_network_back(cluster: &mut SharedCluster) {
     nodes_take_traffic_and_keep_a_share(cluster);
 }
 
+fn declare_kube_proxy(reader: &Reader, fields: &str) {
+    reader.configure("kubernetes", &format!("kube_proxy_configuration = {{ {fields} }}"));
+}
+
+/// Returns each node's process of kube-proxy, after asserting that it has only this mode's rules.
+fn kube_proxies_in(mode: &str) -> [String; 3] {
+    HOSTS.map(|host| {
+        let has_nftables = lab::succeeds_on(host, "nft list table ip kube-proxy");
+        let has_iptables = lab::succeeds_on(host, "iptables-save -t nat | grep KUBE-SVC-");
+        assert_eq!(
+            (has_nftables, has_iptables),
+            (mode == "nftables", mode == "iptables"),
+            "{host}"
+        );
+        lab::on(host, "pgrep -x kube-proxy")
+    })
+}
+
+fn kube_proxy_keeps_its_settings_and_a_failed_mode_is_rolled_back(cluster: &mut SharedCluster) {
+    let reader = &cluster.reader;
+    // This changes nothing if the cluster was created for this row.
+    declare_kube_proxy(reader, NFTABLES);
+    reader.run(APPLY);
+    let processes = kube_proxies_in("nftables");
+
+    // The lab's image lacks ipset, so kube-proxy exits after it has deleted the rules of nftables.
+    declare_kube_proxy(reader, r#"mode = "ipvs""#);
+    let failed = reader.run_expecting(APPLY, 3);
+    println!("{failed}");
+    assert_contains(&failed, "The change was rolled back");
+    assert_eq!(kube_proxies_in("nftables")[1..], processes[1..]);
+    declare_kube_proxy(reader, NFTABLES);
+    reader.run("quorate plan -detailed-exitcode");
+
+    // The part of an upgrade that writes the ConfigMap and the DaemonSet again.
+    let upgrade = lab::on("h1", "kubeadm upgrade node phase addon kube-proxy");
+    assert_contains(&upgrade, "Applied essential addon: kube-proxy");
+    judge::kubectl("-n kube-system rollout status daemonset kube-proxy --timeout=120s");
+    reader.run("quorate plan -detailed-exitcode");
+
+    reader.run(
+        "kubectl -n kube-system get configmap kube-proxy -o yaml | sed 's/mode: nftables/mode: \"\"/' \
+         | kubectl replace -f -",
+    );
+    let repaired = reader.run(APPLY);
+    assert_contains(&repaired, "Revert kube-proxy's mode from iptables to nftables");
+    assert!(!repaired.contains("Restart kube-proxy"), "{repaired}");
+
+    let serves_others = || lab::succeeds_on("h1", "bash -c ': </dev/tcp/10.77.0.13/9249'");
+    assert!(!serves_others());
+    declare_kube_proxy(reader, r#"mode = "iptables", metricsBindAddress = "0.0.0.0:9249""#);
+    println!("{}", judge::keeps_serving(|| reader.run(APPLY)));
+    let processes = kube_proxies_in("iptables");
+    assert!(serves_others());
+
+    declare_kube_proxy(reader, "");
+    assert_contains(&reader.run(APPLY), "Stop managing the settings of kube-proxy");
+    assert_eq!(kube_proxies_in("iptables"), processes);
+}
+
 #[test]
 #[ignore = "needs the lab"]
 fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
-    SharedCluster::run_rows(
-        &Layout::readme(),
+    let start_in_nftables = |reader: &Reader| {
+        if lab::is_wanted("kube-proxy", true) {
+            declare_kube_proxy(reader, NFTABLES);
+        }
+    };
+    SharedCluster::run_rows_on(
+        || SharedCluster::start_edited(&Layout::readme(), start_in_nftables),
         &[
+            ("kube-proxy", kube_proxy_keeps_its_settings_and_a_failed_mode_is_rolled_back),
             ("nodes", nodes_take_traffic_and_keep_a_share),
             ("registries", pods_start_from_private_registries),
             ("pod network", status_names_a_node_without_a_pod_network),

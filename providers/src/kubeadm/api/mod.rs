@@ -5,6 +5,7 @@ pub mod bindings;
 pub(crate) mod client;
 pub mod drain;
 pub(crate) mod dry_run;
+pub mod kube_proxy;
 pub(crate) mod kubeconfig;
 pub mod kubelets;
 pub mod network;

@@ -12,6 +12,7 @@ use serde_json::{Value as Json, json};
 use super::add_ons::{self, AddOns, DaemonSet};
 use super::client::{self, ApiRoute, get_own};
 use super::drain::cordon::{Ready, Scheduling};
+use super::kube_proxy::ProxyQuery;
 use super::request::NodeRequest;
 use super::response::{elements, object_in, why_unusable};
 use super::{drain, kubelets, paging};
@@ -206,6 +207,8 @@ pub(crate) enum NetworkQuery {
     AddOns(Vec<DaemonSet>),
     /// The [`kubelets::UnreachableKubelet`] values among the nodes with these names.
     Kubelets(Vec<String>),
+    /// What that query says.
+    KubeProxy(ProxyQuery),
 }
 
 impl NodeRequest for NetworkQuery {
@@ -219,6 +222,7 @@ impl NetworkQuery {
             NetworkQuery::CrossFrom(name) => json!(cross(caller, name).await),
             NetworkQuery::AddOns(wanted) => json!(AddOns::read(caller, wanted).await),
             NetworkQuery::Kubelets(nodes) => json!(kubelets::find_unreachable(caller, nodes).await),
+            NetworkQuery::KubeProxy(query) => Box::pin(query.answer(caller)).await,
         };
         Reply::Message(result.to_string().as_bytes().into())
     }

@@ -1,4 +1,4 @@
-//! Puts the manifests last in a plan, and says what they leave behind.
+//! Puts the manifests and kube-proxy last in a plan, and says what manifests leave behind.
 
 use std::collections::BTreeMap;
 
@@ -7,25 +7,52 @@ use quorate_engine::plan::Job;
 use quorate_engine::provider::machines::{ObjectChange, Prerequisite};
 
 use super::{NodePlanner, kind};
+use crate::kubeadm::resource::kube_proxy;
 use crate::kubeadm::resource::manifest::{CNI, KIND, name_of, objects_of};
 use crate::kubeadm::status::Kubernetes;
 
+/// The order of the objects that come last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    /// A new pod network reaches the API through a Service, and the default mode may not work.
+    NewKubeProxy,
+    /// The pods of the others need a network, and a webhook without pods can reject the CNI's.
+    PodNetwork,
+    Manifest,
+    /// A worker can ask for a restart in every plan, and so must hold up nothing.
+    KubeProxy,
+}
+
+impl Rank {
+    fn of(object: &ObjectChange<'_>) -> Option<Rank> {
+        match kind(object) {
+            kube_proxy::KIND if object.before.is_none() => Some(Rank::NewKubeProxy),
+            kube_proxy::KIND => Some(Rank::KubeProxy),
+            KIND if object.after.and_then(name_of).as_deref() == Some(CNI) => {
+                Some(Rank::PodNetwork)
+            }
+            KIND => Some(Rank::Manifest),
+            _ => None,
+        }
+    }
+}
+
 impl NodePlanner<'_> {
     pub(super) fn order_manifests(&mut self) {
-        let (mut manifests, others): (Vec<_>, Vec<_>) =
-            self.plan.objects.iter().partition(|object| kind(object) == KIND);
-        if manifests.iter().all(|manifest| manifest.apply.is_none() && manifest.after.is_some()) {
+        let (mut last, others): (Vec<_>, Vec<_>) =
+            self.plan.objects.iter().partition(|object| Rank::of(object).is_some());
+        if last.iter().all(|object| object.apply.is_none() && object.after.is_some()) {
             return;
         }
-        // The pods of the others need a network, and a webhook without pods can reject the CNI's.
-        manifests.sort_by_key(|manifest| manifest.after.and_then(name_of).as_deref() != Some(CNI));
+        last.sort_by_key(|object| Rank::of(object));
         let mut earlier: Vec<Job> = others.into_iter().flat_map(jobs_with_steps).collect();
-        for job in manifests.iter().copied().flat_map(jobs_with_steps) {
+        for job in last.iter().copied().flat_map(jobs_with_steps) {
             let needed = earlier.iter().map(|&needs| Prerequisite { job, needs });
             self.result.prerequisites.extend(needed);
             earlier = vec![job];
         }
-        self.compare_objects(&manifests);
+        last.retain(|object| kind(object) == KIND);
+        self.compare_objects(&last);
     }
 
     /// Refuses an object that two manifests declare, and names those that none declares any more.

@@ -49,7 +49,7 @@ use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::checks::{drop_ins, kubelet_certificates};
 use crate::kubeadm::observe::health::{self, NodeState};
-use crate::kubeadm::resource::{manifest, node_config, user};
+use crate::kubeadm::resource::{kube_proxy, manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
 
@@ -264,9 +264,9 @@ fn changes_hosts(object: &ObjectChange<'_>) -> bool {
     object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
 }
 
-/// Returns true for an object that exists only in the API, and so restarts nothing.
+/// Returns true for an object that exists only in the API, and so restarts no part of a node.
 fn is_in_api(object: &ObjectChange<'_>) -> bool {
-    [manifest::KIND, user::KIND].contains(&kind(object))
+    [kube_proxy::KIND, manifest::KIND, user::KIND].contains(&kind(object))
 }
 
 fn kind<'o>(object: &ObjectChange<'o>) -> &'o str {

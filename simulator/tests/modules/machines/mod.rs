@@ -5,6 +5,7 @@ mod apps;
 mod batches;
 mod in_repair;
 mod kills;
+mod kube_proxy;
 mod left_alone;
 mod lost_state;
 mod manifests;

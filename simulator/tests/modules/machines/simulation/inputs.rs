@@ -15,7 +15,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 22] = [
+const CONTROL_PLANE: [Input; 23] = [
     [
         "etcd",
         "module.etcd",
@@ -57,6 +57,7 @@ const CONTROL_PLANE: [Input; 22] = [
     ],
     ["manifests", "{ cni = local.flannel }", "{ network = local.flannel }"],
     ["users", r#"{ ada = "cluster-admin" }"#, r#"{ ada = "view", bob = "edit" }"#],
+    ["kube_proxy_configuration", r#"{ mode = "nftables" }"#, r#"{ mode = "iptables" }"#],
     ["vxlan_firewall", "true", "false"],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     [
