@@ -3,7 +3,7 @@
 //! The state records the username of their certificates. Only that makes a kubeconfig work, so the
 //! rules here are about when a username stays and when it must never be bound again.
 //!
-//! `kubeadm/plan/users.rs` deletes the binding of a user who is removed, because only the whole plan
+//! `plan/users.rs` deletes the binding of a user who is removed, because only the whole plan
 //! shows whether the cluster stays, and which of its nodes do.
 
 use std::collections::BTreeMap;

@@ -2,7 +2,7 @@
 //!
 //! This is no add-on manager: it deletes nothing, forces no conflict and watches no rollout. The
 //! exception is the first apply of the manifest [`CNI`], which ends with `pod_network.rs`.
-//! `kubeadm/plan/manifests.rs` puts the changes last in a plan, so that a failure holds up nothing else.
+//! `plan/manifests.rs` puts the changes last in a plan, so that a failure holds up nothing else.
 
 pub(crate) mod pod_network;
 
