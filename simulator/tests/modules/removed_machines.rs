@@ -193,7 +193,7 @@ async fn failure_at_any_step_locks_nobody_out_and_the_next_apply_revokes() {
 #[tokio::test(start_paused = true)]
 async fn reverted_removal_revokes_nothing() {
     let cluster = Cluster::of(3).await;
-    cluster.host("infra3").fault(1, HostFault::Unreachable);
+    cluster.host("infra3").fault(1, HostFault::Fail);
     let (_, outcome) = cluster.bench.try_run(&config(&ALL[1..4], ""), Goal::Converge, true).await;
     assert!(outcome.unwrap().warnings.iter().any(|it| it.summary.ends_with("not revoked yet")));
     assert_eq!(cluster.simulation.voters(), NAMES[..3]);
