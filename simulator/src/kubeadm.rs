@@ -19,6 +19,7 @@ use super::{Inner, Simulation, kubernetes, upgrade};
 
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+const CA: &str = "/etc/kubernetes/pki/ca.crt";
 const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
 const CLIENT_CERTIFICATES: [&str; 3] = [
     "/etc/kubernetes/admin.conf",
@@ -340,6 +341,7 @@ impl Inner {
         }
         match command {
             ["init"] => {
+                self.kubernetes.ca = world.text(CA).unwrap_or_default().to_owned();
                 set_up(world, &config, config.validity(now));
                 write_kubelet_config(world, &config.settings.kubelet, config.patches());
             }
@@ -357,7 +359,7 @@ impl Inner {
                 if config.node.get("controlPlane").is_some() {
                     set_up(world, &config, config.validity(now));
                 } else {
-                    write(world, "/etc/kubernetes/pki/ca.crt", "the cluster's CA".to_owned());
+                    write(world, CA, self.kubernetes.ca.clone());
                 }
                 write_kubelet_config(world, &config.settings.kubelet, config.patches());
             }

@@ -65,6 +65,8 @@ pub struct Kubernetes {
     /// The minor version that has run without emulation after a soak period, and has stored objects
     /// that an older API server cannot read.
     pub(super) stored_minor: u32,
+    /// The certificate of the cluster's CA, which a joining worker gets.
+    pub(super) ca: String,
     pub(super) objects: Objects,
     pub(super) proxies: ApiProxies,
     pub(super) kube_proxies: KubeProxies,
@@ -221,6 +223,7 @@ pub(super) fn register(world: &mut World, name: &str) {
          users:\n- name: system:node:{name}\n"
     );
     kubeadm::write(world, KUBELET_CONF, text);
+    super::kubelet_pki::start(world);
     if let Some(Some(unit)) = world.units.get_mut("kubelet.service") {
         unit.active = "active".to_owned();
     }

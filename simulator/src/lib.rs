@@ -18,6 +18,7 @@ mod hand_made;
 mod host;
 mod kube_proxy;
 mod kubeadm;
+pub mod kubelet_pki;
 mod kubernetes;
 mod node_watch;
 mod objects;

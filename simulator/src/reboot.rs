@@ -32,6 +32,7 @@ impl Inner {
             ["sh", "-c", _, "repair", backups, paths @ ..] => {
                 upgrade::repair(world, backups, paths)
             }
+            ["sh", "-c", _, "serving", name] => super::kubelet_pki::install(world, name),
             _ => {}
         }
     }

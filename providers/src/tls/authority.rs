@@ -4,7 +4,7 @@ use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use aws_lc_rs::rand;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, IsCa, Issuer, KeyIdMethod, KeyPair,
-    KeyUsagePurpose, SerialNumber,
+    KeyUsagePurpose, PublicKeyData, SerialNumber,
 };
 use thiserror::Error;
 use time::{Duration, OffsetDateTime};
@@ -241,6 +241,27 @@ impl Authority {
         request: &LeafRequest,
         key: &PrivateKey,
     ) -> Result<Certificate, IssueError> {
+        self.sign(request, key.pair())
+    }
+
+    /// Issues a certificate for the key of a `previous` one, so that the private key can stay where
+    /// it is.
+    ///
+    /// # Errors
+    /// Fails like [`Self::issue`], or unless [`Certificate::has_supported_key`].
+    pub fn reissue(
+        &self,
+        request: &LeafRequest,
+        previous: &Certificate,
+    ) -> Result<Certificate, IssueError> {
+        self.sign(request, &previous.public_key()?)
+    }
+
+    fn sign(
+        &self,
+        request: &LeafRequest,
+        key: &impl PublicKeyData,
+    ) -> Result<Certificate, IssueError> {
         let issuer = self.issuer(request.now)?;
         let ca = self.signer().info().map_err(AuthorityError::from)?;
         let template = request.profile.template();
@@ -253,7 +274,7 @@ impl Authority {
         params.use_authority_key_identifier_extension =
             has_key_identifier(&self.signer().parse().map_err(AuthorityError::from)?);
         describe(&mut params, &template)?;
-        let certificate = Certificate::from(params.signed_by(key.pair(), &issuer)?);
+        let certificate = Certificate::from(params.signed_by(key, &issuer)?);
         certificate.verify_chain(&self.intermediates, &self.certificate)?;
         Ok(certificate)
     }

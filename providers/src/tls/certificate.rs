@@ -145,6 +145,16 @@ impl Certificate {
         })
     }
 
+    /// Returns true if an [`Authority`](super::Authority) can issue a certificate for its key.
+    pub fn has_supported_key(&self) -> bool {
+        self.public_key().is_ok()
+    }
+
+    pub(super) fn public_key(&self) -> Result<rcgen::SubjectPublicKeyInfo, rcgen::Error> {
+        let parsed = self.parse().map_err(|_| rcgen::Error::CouldNotParseCertificate)?;
+        rcgen::SubjectPublicKeyInfo::from_der(parsed.public_key().raw)
+    }
+
     /// Returns the common name of the subject.
     pub fn common_name(&self) -> Option<String> {
         self.holder().ok()?.common_name

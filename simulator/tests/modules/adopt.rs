@@ -93,6 +93,8 @@ fn known(objects: &BTreeMap<InstanceAddr, Stored>) -> BTreeMap<String, Json> {
             "unready",
             "found_flags",
             "join_certificate_pem",
+            "serving_certificate_pem",
+            "found_certificate",
         ] {
             attributes[made] = Json::Null;
         }

@@ -9,6 +9,7 @@ use quorate_engine::provider::machines::{ObjectChange, PlannedChanges};
 use quorate_engine::value::Value;
 
 use crate::attrs;
+use crate::kubeadm::resource::join::serving;
 use crate::kubeadm::spec::declared::Declared;
 
 const CA_FLAG: &str = "apiServer.extraArgs.kubelet-certificate-authority";
@@ -36,21 +37,28 @@ pub(crate) fn warnings(plan: &PlannedChanges<'_>) -> Vec<Diagnostic> {
                     kubelet-csr-approver: see docs/add-ons.md.";
         warnings.push(Diagnostic::warning("Kubelets need an approver", detail).help(help));
     }
-    if !nodes_that_get(verifies_self_signed_kubelets).is_empty() {
+    if !nodes_that_get(verifies_default_files).is_empty() && !all_kubelets_start_signed(plan) {
         let detail = "With `kubelet-certificate-authority`, the API servers reject a kubelet that \
-                      has signed its own certificate, as kubelets do by default. `kubectl logs` \
-                      and `exec` then fail.";
-        let help = "First set `serverTLSBootstrap`, and run an approver: see docs/add-ons.md.";
+                      serves no certificate from that CA for its address. `kubectl logs` and \
+                      `exec` then fail on its node.";
+        let help =
+            "Check every kubelet first: see docs/add-ons.md, \"The kubelets' certificates\".";
         warnings.push(Diagnostic::warning("API servers would reject kubelets", detail).help(help));
     }
     warnings
+}
+
+/// Returns true if all nodes are new, and get their certificates from Quorate.
+fn all_kubelets_start_signed(plan: &PlannedChanges<'_>) -> bool {
+    let mut joins = plan.objects.iter().filter(|object| &*object.addr.block.kind == "kubeadm_join");
+    joins.all(|join| join.before.is_none() && join.after.is_some_and(serving::is_being_issued))
 }
 
 fn requests_certificate(declared: &Declared) -> bool {
     declared.kubelet_fields().get("serverTLSBootstrap").is_some_and(|value| value == "true")
 }
 
-fn verifies_self_signed_kubelets(declared: &Declared) -> bool {
+fn verifies_default_files(declared: &Declared) -> bool {
     let has_other_certificate =
         requests_certificate(declared) || declared.kubelet_fields().contains_key("tlsCertFile");
     declared.cluster_fields().contains_key(CA_FLAG) && !has_other_certificate

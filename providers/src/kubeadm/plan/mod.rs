@@ -49,6 +49,7 @@ use self::workers::Workers;
 use crate::host::node_programs::effects_of;
 use crate::kubeadm::checks::{drop_ins, kubelet_certificates};
 use crate::kubeadm::observe::health::{self, NodeState};
+use crate::kubeadm::resource::join::serving;
 use crate::kubeadm::resource::{kube_proxy, manifest, node_config, user};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::status::Kubernetes;
@@ -255,13 +256,16 @@ fn is_on(object: &Value, host: &Host) -> bool {
     Host::of_object(object).is_some_and(|own| own.address() == host.address())
 }
 
-/// Returns true if the change of an object does more than wait, before the planner adds to it.
+/// Returns true if the change of an object does more than wait or renew a kubelet's certificate,
+/// before the planner adds to it.
 fn changes_hosts(object: &ObjectChange<'_>) -> bool {
     if !removal::leaving_nodes(object).is_empty() {
         return true;
     }
     let mut steps = object.apply.into_iter().flat_map(|(_, planned)| &planned.steps);
-    object.destroy.is_some() || steps.any(|step| !matches!(step.op, Op::Await { .. }))
+    let is_change =
+        |step: &Step| !matches!(step.op, Op::Await { .. }) && !serving::is_renewal(step);
+    object.destroy.is_some() || steps.any(is_change)
 }
 
 /// Returns true for an object that exists only in the API, and so restarts no part of a node.

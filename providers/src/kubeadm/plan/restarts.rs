@@ -41,7 +41,9 @@ impl NodePlanner<'_> {
     /// An API server cannot become ready while a certificate of etcd, or its own for etcd, has
     /// expired.
     fn renew_etcd_first(&mut self, job: Job) {
-        let others = self.plan.objects.iter().filter(|object| kind(object) != "kubeadm_node");
+        let others = self.plan.objects.iter();
+        let others =
+            others.filter(|object| !["kubeadm_node", "kubeadm_join"].contains(&kind(object)));
         let renewals = others.map(|object| Prerequisite { job, needs: object.job });
         self.result.prerequisites.extend(renewals);
     }

@@ -6,8 +6,8 @@
 //! certificate and sends nothing else.
 //!
 //! etcd's certificates, including the API server's client certificate, are not listed: they are
-//! `pki_certificate` objects. Nor is the kubelet's self-signed serving certificate, which no client
-//! verifies.
+//! `pki_certificate` objects. Nor is the kubelet's serving certificate, which belongs to its
+//! `kubeadm_join`.
 
 use std::collections::BTreeSet;
 

@@ -1,8 +1,11 @@
 //! The README's cluster keeps running until its CAs expire, even if nobody applies.
 
+use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair};
+
 use super::shared::config;
 use super::{Cluster, NONE};
 use crate::NOW;
+use crate::control_plane::read;
 use crate::nodes::status;
 
 const THREE: [&str; 3] = ["cp0", "cp1", "cp2"];
@@ -26,6 +29,15 @@ impl Cluster {
         }
         // A simulated host starts its programs when it is next asked.
         status(&self.bench).await;
+    }
+
+    /// Returns a certificate with the name and the key of the cluster's CA, and this lifetime.
+    fn ca_that_lasts(&self, seconds: i64) -> String {
+        let key = read(&self.host("cp0"), "/etc/kubernetes/pki/ca.key");
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.not_after = time::OffsetDateTime::from_unix_timestamp(NOW + seconds).unwrap();
+        params.self_signed(&KeyPair::from_pem(&key).unwrap()).unwrap().pem()
     }
 
     fn serving_api_servers(&self) -> usize {
@@ -69,11 +81,11 @@ async fn cluster_with_certificates_for_a_year_stops_unless_it_gets_longer_ones()
 #[tokio::test(start_paused = true)]
 async fn certificates_that_end_with_their_ca_are_not_renewed_and_the_ca_is_reported() {
     let mut cluster = Cluster::shared().await;
+    let ca = cluster.ca_that_lasts(10 * YEAR);
     for name in THREE {
-        for ca in ["ca", "front-proxy-ca"] {
-            let path = format!("/etc/kubernetes/pki/{ca}.crt");
-            cluster.host(name).world().put_certificate(&path, NOW..NOW + 10 * YEAR);
-        }
+        cluster.host(name).put("/etc/kubernetes/pki/ca.crt", 0o600, ca.as_bytes());
+        let path = "/etc/kubernetes/pki/front-proxy-ca.crt";
+        cluster.host(name).world().put_certificate(path, NOW..NOW + 10 * YEAR);
     }
     let reported = ["ca_expiring", "kubernetes_certificate_expiring"];
     for (days_left, findings) in [(366, &[][..]), (364, &reported), (3, &reported)] {

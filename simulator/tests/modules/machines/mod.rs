@@ -18,6 +18,7 @@ mod removals;
 mod revocation;
 mod runtime;
 mod scale;
+mod serving;
 mod shared;
 mod simulation;
 mod soak;

@@ -50,7 +50,8 @@ async fn worker_that_joins_again_gets_no_token_and_keeps_its_quarantine() {
     assert!(!steps.contains("token") && !steps.contains("delete node"), "{steps}");
     assert_eq!(cluster.cordoned(), ["worker0"]);
     cluster.simulation.workload(|workload| assert_eq!(workload.taints["worker0"], taints));
-    assert_eq!(issued(), issued_before + 1);
+    // One is for the join, and one for serving.
+    assert_eq!(issued(), issued_before + 2);
     let files = cluster.host("worker0").world().files.clone();
     assert!(files.keys().all(|path| !path.contains("discovery")), "{:?}", files.keys());
     assert_eq!(cluster.bench.plan(&without(&[])).await.changes, NONE);

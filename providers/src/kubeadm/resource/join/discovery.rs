@@ -14,8 +14,8 @@ use zeroize::Zeroizing;
 use crate::kube_formats::yaml;
 use crate::kubeadm::spec::keys::{CA, CA_KEY, ControlPlaneKeys};
 use crate::tls::{
-    Authority, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey, Profile, Subject, Template,
-    random_serial,
+    Authority, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey, Profile, Subject, SubjectError,
+    Template, random_serial,
 };
 
 /// Where a joining node has the file. It is removed once the kubelet has its own certificate.
@@ -41,13 +41,12 @@ impl DiscoveryFile {
         name: &str,
         now: i64,
     ) -> Result<DiscoveryFile, Box<dyn std::error::Error>> {
-        let file = |path: &str| keys.pki.get(path).ok_or_else(|| format!("the state lacks {path}"));
         let now = OffsetDateTime::from_unix_timestamp(now)?;
-        let authority = Authority::adopt(file(CA)?, file(CA_KEY)?, now)?;
+        let authority = authority(keys, now)?;
 
-        let user = format!("system:node:{name}");
+        let user = user_of(name);
         let template = Template {
-            subject: Subject::new(vec!["system:nodes".to_owned()], Some(user.clone()))?,
+            subject: subject_of(name)?,
             alt_names: Vec::new(),
             uses: vec![ExtendedUse::ClientAuth],
         };
@@ -62,7 +61,7 @@ impl DiscoveryFile {
 
         let cluster = json!({
             "server": server_url(endpoint),
-            "certificate-authority-data": BASE64_STANDARD.encode(file(CA)?),
+            "certificate-authority-data": BASE64_STANDARD.encode(pki_file(keys, CA)?),
         });
         let credentials = json!({
             "client-certificate-data": BASE64_STANDARD.encode(&certificate_pem),
@@ -78,6 +77,28 @@ impl DiscoveryFile {
         });
         Ok(DiscoveryFile { text: yaml::document(&kubeconfig).into(), certificate_pem })
     }
+}
+
+/// Returns the cluster's CA among its `keys`.
+pub(super) fn authority(
+    keys: &ControlPlaneKeys,
+    now: OffsetDateTime,
+) -> Result<Authority, Box<dyn std::error::Error>> {
+    Ok(Authority::adopt(pki_file(keys, CA)?, pki_file(keys, CA_KEY)?, now)?)
+}
+
+fn pki_file<'k>(keys: &'k ControlPlaneKeys, path: &str) -> Result<&'k str, String> {
+    keys.pki.get(path).map(|text| text.as_str()).ok_or_else(|| format!("the state lacks {path}"))
+}
+
+/// Returns the user as which the kubelet of the node `name` authenticates.
+pub(super) fn user_of(name: &str) -> String {
+    format!("system:node:{name}")
+}
+
+/// Returns the subject of that kubelet's certificates.
+pub(super) fn subject_of(name: &str) -> Result<Subject, SubjectError> {
+    Subject::new(vec!["system:nodes".to_owned()], Some(user_of(name)))
 }
 
 /// kubeadm gives an endpoint without a port that of the API servers.

@@ -13,6 +13,7 @@ mod pod_network;
 mod registered;
 mod rejoin;
 mod reregistration;
+pub(crate) mod serving;
 
 use std::sync::LazyLock;
 
@@ -32,6 +33,7 @@ pub(crate) use self::discovery::server_url;
 use self::labels::LabelDrift;
 use self::registered::Registered;
 use self::rejoin::Rejoin;
+use self::serving::Serving;
 use super::cluster::{self, Captured, ControlPlaneAttrs};
 use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
@@ -59,6 +61,9 @@ use crate::{attrs, import_id, pki};
 
 /// The node's `JoinConfiguration`.
 const JOIN_CONFIG: &str = "/etc/kubernetes/kubeadm-join.yaml";
+/// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
+/// plan whatever is not a renewal.
+pub(super) const RENEW_ONLY: &str = "renew_only";
 
 attributes! {
     /// The attributes of a node.
@@ -72,7 +77,8 @@ attributes! {
         /// The `kubeadm_cluster`. The node is a control plane node if that resource lists its name,
         /// and otherwise a worker.
         required cluster: Given<Option<Value>> [write_only().may_be_sensitive()],
-        /// The IP address that a new node registers, if one of its interfaces has it.
+        /// The IP address that a new node registers, if one of its interfaces has it. The kubelet
+        /// gets a serving certificate for it.
         optional address: Option<String> [write_only().validated_by(crate::rules::no_address)] = None,
         /// The flags that kubeadm or the operator has given to the kubelet.
         computed found_flags: Option<KubeletFlags> [volatile()],
@@ -88,6 +94,10 @@ attributes! {
         computed wiped: Option<bool> [volatile()],
         /// The certificate with which the node has last joined, and the cluster's CA after it.
         computed join_certificate_pem: Option<String> [bookkeeping()],
+        /// The serving certificate that the kubelet was last given, and the cluster's CA after it.
+        computed serving_certificate_pem: Option<String> [bookkeeping()],
+        /// The serving certificate that the kubelet has, and the CAs of its node after it.
+        computed found_certificate: Option<String> [volatile()],
         /// True for a control plane node.
         computed control_plane: Option<bool>,
     }
@@ -136,11 +146,18 @@ impl Resource for KubeadmJoin {
     fn look(&self, attrs: &Value) -> Vec<Ask> {
         let Some(host) = JoinAttrs::of(attrs).host() else { return Vec::new() };
         let mut asks = vec![files::ask_secret(&host, KUBELET_CONF), flags_file::ask(&host)];
-        asks.extend(node_host(attrs).iter().flat_map(reregistration::asks));
+        if let Some(node) = node_host(attrs) {
+            asks.extend(reregistration::asks(&node));
+            asks.extend(serving::asks(&host));
+        }
         asks
     }
 
     fn seen(&self, attrs: &Value, replies: &[Reply]) -> Seen {
+        let (replies, certificate) = match replies.split_last_chunk::<2>() {
+            Some((others, last)) if node_host(attrs).is_some() => (others, serving::found_in(last)),
+            _ => (replies, None),
+        };
         let has_kubeconfig = matches!(replies, [Reply::File(_), ..]);
         let is_only_files = JoinAttrs::of(attrs).host().is_some_and(|host| !runs_kubernetes(&host));
         if has_kubeconfig || is_only_files {
@@ -152,12 +169,15 @@ impl Resource for KubeadmJoin {
                 _ => false,
             };
             let unregistered = JoinAttrs::unregistered(is_unregistered.then_some(true));
-            let seen = [flags, unregistered, JoinAttrs::leaving(None)];
+            let certificate = JoinAttrs::found_certificate(certificate);
+            let seen = [flags, certificate, unregistered, JoinAttrs::leaving(None)];
             let seen = seen.into_iter().chain(deviations(attrs, replies));
             Seen::Present(SCHEMA.without_write_only(attrs::with(attrs, seen)))
         } else if JoinAttrs::of(attrs).leaving() == Some(true) && worker(attrs).is_some() {
             // A worker must not escape its removal by claiming that it is gone already.
-            Seen::Present(attrs::with(attrs, [JoinAttrs::wiped(true), JoinAttrs::leaving(None)]))
+            let wiped = JoinAttrs::wiped(true);
+            let seen = [wiped, JoinAttrs::found_certificate(None), JoinAttrs::leaving(None)];
+            Seen::Present(attrs::with(attrs, seen))
         } else {
             Seen::Absent
         }
@@ -166,6 +186,7 @@ impl Resource for KubeadmJoin {
     fn expected(&self, stored: Value) -> Value {
         let healthy = [
             JoinAttrs::found_flags(None),
+            JoinAttrs::found_certificate(JoinAttrs::of(&stored).serving_certificate_pem()),
             JoinAttrs::unregistered(None),
             JoinAttrs::label_drift(None),
             JoinAttrs::missing_taints(None),
@@ -175,6 +196,9 @@ impl Resource for KubeadmJoin {
     }
 
     fn plan(&self, request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
+        if is_renewal_only(request.config) {
+            return Ok(renew(request));
+        }
         let node = JoinAttrs::read(request.proposed)?;
         let cluster_object = cluster_of(request.config);
         let cluster = ControlPlaneAttrs::read(cluster_object)?;
@@ -190,6 +214,10 @@ impl Resource for KubeadmJoin {
             JoinAttrs::leaving(None),
             JoinAttrs::wiped(None),
             JoinAttrs::join_certificate_pem(JoinAttrs::of(request.proposed).join_certificate_pem()),
+            JoinAttrs::serving_certificate_pem(
+                JoinAttrs::of(request.proposed).serving_certificate_pem(),
+            ),
+            JoinAttrs::found_certificate(JoinAttrs::of(request.proposed).found_certificate()),
         ];
         let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
 
@@ -222,6 +250,14 @@ impl Resource for KubeadmJoin {
         // `kubeadm init` sets up that node.
         if is_control_plane && via.is_same_machine(&node.host) {
             planned.steps = node.registered(request, is_control_plane).label_after_setup(&via);
+            match Serving::of(request.proposed, request.config) {
+                // An earlier run has set it up, so it may have pods by now.
+                Some(serving) if request.found.is_some() && !request.in_flight => {
+                    serving.converge(request, &mut planned);
+                }
+                Some(serving) => serving.install_after_init(&mut planned),
+                None => {}
+            }
             return Ok(planned);
         }
         // The host may belong to another cluster, whose keys and kubeconfig a join would overwrite.
@@ -262,15 +298,34 @@ impl Resource for KubeadmJoin {
     }
 
     fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
-        let Some(pem) = JoinAttrs::of(object).join_certificate_pem() else { return Vec::new() };
-        let info = Certificate::from_pem(&pem).and_then(|certificate| certificate.info());
-        Vec::from_iter(info.map(|info| pki::record(addr.instance().to_string(), &info, &pem, &pem)))
+        let node = JoinAttrs::of(object);
+        let record = |pem: String| {
+            let info = Certificate::from_pem(&pem).ok()?.info().ok()?;
+            Some(pki::record(addr.instance().to_string(), &info, &pem, &pem))
+        };
+        let issued = node.join_certificate_pem().into_iter().chain(node.serving_certificate_pem());
+        issued.filter_map(record).collect()
+    }
+
+    fn recorded_config(
+        &self,
+        object: &Value,
+        _seen: &Value,
+        used: &[Value],
+    ) -> Result<Option<Value>, Diagnostic> {
+        let cluster = used.iter().find(|other| Captured::of(other).sealed_keys().is_some());
+        let config = |cluster: &Value| {
+            let added = [(Names::<JoinAttrs>::cluster, cluster.clone()), (RENEW_ONLY, true.into())];
+            attrs::with(object, added)
+        };
+        Ok(cluster.map(config))
     }
 
     /// Fills in the files that the plan left unknown: the unsealed keys, kubeadm's configurations
     /// and the node's certificate. So a saved plan has no key in plaintext.
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
+        let after = serving::realize(after, &mut steps, &request.config, env)?;
         if !steps.iter().any(node::sets_up_node) {
             return Ok(Realized { after, steps });
         }
@@ -338,6 +393,9 @@ pub(crate) enum JoinWait {
     Registered,
     /// The node with this name reaches a pod on another node.
     PodNetwork(String),
+    /// The kubelet's serving certificate is for the key with this fingerprint. If not, the wait
+    /// fails at once.
+    ServingKey(String),
 }
 
 /// Evaluates a [`JoinWait`].
@@ -347,7 +405,22 @@ pub(crate) fn wait_status(wait: JoinWait, replies: &[Reply]) -> WaitStatus {
         JoinWait::NotReady => rejoin::status(replies),
         JoinWait::Registered => reregistration::status(replies),
         JoinWait::PodNetwork(name) => pod_network::status(&name, replies),
+        JoinWait::ServingKey(fingerprint) => serving::status(&fingerprint, replies),
     }
+}
+
+fn is_renewal_only(config: &Value) -> bool {
+    config.attr(RENEW_ONLY).is_some()
+}
+
+/// Plans for `-renew-only`, which changes nothing but the kubelet's serving certificate.
+fn renew(request: &PlanRequest<'_>) -> Planned {
+    let unchanged = request.prior.unwrap_or(request.proposed);
+    let mut planned = Planned::new(unchanged.clone(), Vec::new());
+    if let Some(serving) = Serving::of(unchanged, request.config) {
+        serving.converge(request, &mut planned);
+    }
+    planned
 }
 
 /// Plans for a node that has joined, and that stays.
@@ -384,7 +457,11 @@ fn converge(
     }
     let missing_taints = JoinAttrs::of(prior).missing_taints().unwrap_or_default();
     planned.warnings.extend(registered.note_on_taints(&missing_taints));
-    registered.converge(JoinAttrs::of(prior).label_drift().as_ref(), planned)
+    registered.converge(JoinAttrs::of(prior).label_drift().as_ref(), planned)?;
+    if let Some(serving) = Serving::of(request.proposed, request.config) {
+        serving.converge(request, planned);
+    }
+    Ok(())
 }
 
 /// Returns the attributes that say what the Node object lacks. A failed query shows nothing.
@@ -543,6 +620,9 @@ impl JoinAttrs {
             steps.push(node::write(host, path, Content::Unknown));
         }
         steps.extend(KubeletPatch::of(request.proposed)?.write(host));
+        if let Some(serving) = Serving::of(request.proposed, request.config) {
+            steps.extend(serving.install(planned));
+        }
         steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
         steps.push(node::write(host, discovery::PATH, Content::Unknown));
         steps.push(node::enable_kubelet(host));
@@ -648,7 +728,7 @@ mod tests {
     fn no_reply_has_the_kubeconfig() {
         let asks = KubeadmJoin
             .look(&Value::object([("host", host_value("node1")), ("node_name", "node1".into())]));
-        let [kubeconfig, flags, _kubelet, _object] = &asks[..] else { panic!("{asks:?}") };
+        let [kubeconfig, flags, ..] = &asks[..] else { panic!("{asks:?}") };
         assert!(matches!(kubeconfig.query, Query::File { content: WantContent::Never, .. }));
         assert!(matches!(&flags.query, Query::File { path, .. } if path.ends_with("flags.env")));
     }

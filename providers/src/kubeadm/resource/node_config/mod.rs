@@ -33,6 +33,7 @@ use quorate_engine::world::{Ask, Reply, Step};
 use quorate_transport::script::is_set_by_kubelet_flag;
 
 use self::versions::WantedVersions;
+use super::join::RENEW_ONLY;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::kube_formats::pod::loopback_client_url;
@@ -50,10 +51,6 @@ use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::{attrs, import_id, rules};
-
-/// The attribute that [`Resource::recorded_config`] adds to a configuration, to leave out of the
-/// plan whatever is not a renewal.
-const RENEW_ONLY: &str = "renew_only";
 
 attributes! {
     /// A node.
