@@ -1,5 +1,5 @@
 //! Whether the README's cluster is ready for pods: its registries, its runtime, its DNS, its pod
-//! network and its kube-proxy.
+//! network, its kube-proxy and its kubelets' certificates.
 
 use std::fs;
 use std::process::{Child, Stdio};
@@ -192,6 +192,45 @@ fn deleted_node_gets_its_pod_network_back(cluster: &mut SharedCluster) {
     nodes_take_traffic_and_keep_a_share(cluster);
 }
 
+/// Waits until metrics-server has verified and read the kubelet of every node.
+fn until_all_nodes_have_metrics() {
+    until("kubectl top shows every node", || {
+        let top = judge::kubectl("top nodes --no-headers 2>&1 || true");
+        top.lines().filter(|line| line.starts_with("cp") && line.contains('%')).count() == 3
+    });
+}
+
+fn metrics_server_verifies_the_kubelets(cluster: &mut SharedCluster) {
+    let release = script("metrics-server", &[]);
+    let release = release.trim();
+    for host in HOSTS {
+        let copy = format!("{}/hosts/{host}/root/root/image.tar", lab::env("LAB_DIR"));
+        fs::copy(format!("{release}/image.tar"), copy).unwrap();
+        lab::on(host, "ctr -n k8s.io images import /root/image.tar && rm /root/image.tar");
+    }
+    judge::kubectl(&format!("apply -k {release}/manifests"));
+    judge::kubectl("-n kube-system rollout status deployment metrics-server --timeout=240s");
+    until_all_nodes_have_metrics();
+
+    // The node of an adopted cluster looks like this.
+    let pki = "/var/lib/kubelet/pki";
+    lab::on("h3", &format!("rm {pki}/kubelet.crt {pki}/kubelet.key && systemctl restart kubelet"));
+    until("the kubelet has signed its own certificate", || {
+        lab::succeeds_on("h3", &format!("test -s {pki}/kubelet.key"))
+    });
+    let kept = format!("sha256sum {pki}/kubelet.key; systemctl show -p MainPID kubelet");
+    let before = lab::on("h3", &kept);
+    assert_contains(&cluster.reader.run(APPLY), "serving certificates from the cluster's CA");
+    assert_eq!(lab::on("h3", &kept), before);
+    lab::on("h3", "systemctl restart kubelet");
+    let verify = "openssl s_client -connect 10.77.0.13:10250 -verify_ip 10.77.0.13 \
+                  -CAfile /etc/kubernetes/pki/ca.crt -verify_return_error </dev/null";
+    until("the kubelet serves its new certificate", || lab::succeeds_on("h3", verify));
+    until_all_nodes_have_metrics();
+    cluster.reader.run("quorate plan -detailed-exitcode");
+    judge::kubectl(&format!("delete -k {release}/manifests"));
+}
+
 fn declare_kube_proxy(reader: &Reader, fields: &str) {
     reader.configure("kubernetes", &format!("kube_proxy_configuration = {{ {fields} }}"));
 }
@@ -265,6 +304,7 @@ fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
         &[
             ("kube-proxy", kube_proxy_keeps_its_settings_and_a_failed_mode_is_rolled_back),
             ("nodes", nodes_take_traffic_and_keep_a_share),
+            ("metrics-server", metrics_server_verifies_the_kubelets),
             ("registries", pods_start_from_private_registries),
             ("pod network", status_names_a_node_without_a_pod_network),
             ("dns", status_names_a_missing_dns),
