@@ -26,11 +26,11 @@ pub(super) struct DeclaredNode<'a> {
 }
 
 impl DeclaredNode<'_> {
-    /// Returns no address for a kubelet that is told to get its certificate in another way.
+    /// Returns `None` for a kubelet that is told to get its certificate in another way.
     /// `api_servers` are the addresses of the control plane nodes.
-    pub fn addresses(&self, cluster: &Declared, api_servers: &[&str]) -> BTreeSet<IpAddr> {
+    pub fn addresses(&self, cluster: &Declared, api_servers: &[&str]) -> Option<BTreeSet<IpAddr>> {
         if self.has_other_source() {
-            return BTreeSet::new();
+            return None;
         }
         let of_flag = self.flags.get("node-ip").into_iter().flat_map(|list| list.split(','));
         let mut addresses: BTreeSet<IpAddr> =
@@ -47,7 +47,7 @@ impl DeclaredNode<'_> {
                 addresses.remove(&address);
             }
         }
-        addresses
+        Some(addresses)
     }
 
     fn has_other_source(&self) -> bool {
@@ -91,7 +91,7 @@ mod tests {
             fields: &Fields::new(),
         };
         let found = node.addresses(&cluster.unwrap(), &["10.0.0.6"]);
-        Vec::from_iter(found.iter().map(IpAddr::to_string)).join(" ")
+        Vec::from_iter(found.iter().flatten().map(IpAddr::to_string)).join(" ")
     }
 
     #[test]

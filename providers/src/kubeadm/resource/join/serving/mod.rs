@@ -86,8 +86,8 @@ pub(super) struct Serving<'a> {
 }
 
 impl<'a> Serving<'a> {
-    /// Takes a `kubeadm_join` and its configuration. Returns `None` if the node gets no
-    /// certificate.
+    /// Takes a `kubeadm_join` and its configuration. Returns `None` if the kubelet's certificate is
+    /// not Quorate's to issue.
     pub fn of(object: &Value, config: &'a Value) -> Option<Serving<'a>> {
         let node = JoinAttrs::read(object).ok()?;
         let cluster = cluster_of(config);
@@ -107,13 +107,19 @@ impl<'a> Serving<'a> {
                 flags: &Registration::of(object).flags(),
                 fields: &patch.applied_to_fields(&declared.shared_kubelet_fields()),
             };
-            of_node.addresses(&declared, &Vec::from_iter(api_servers))
+            of_node.addresses(&declared, &Vec::from_iter(api_servers))?
         };
-        (!addresses.is_empty()).then_some(Serving { node, cluster, declared, addresses })
+        Some(Serving { node, cluster, declared, addresses })
     }
 
     /// Returns the steps that give the kubelet a pair before it starts.
     pub fn install(&self, planned: &mut Planned) -> Vec<Step> {
+        if self.addresses.is_empty() {
+            let note = "let new kubelets without a declared IP address of their own sign their \
+                        serving certificates, which metrics-server rejects";
+            planned.notes.push(note.to_owned());
+            return Vec::new();
+        }
         self.mark_as_issued(planned);
         let host = &self.node.host;
         let what = "give the kubelet that certificate, unless it has one of yours";
@@ -127,7 +133,9 @@ impl<'a> Serving<'a> {
     /// Plans for the node that `kubeadm init` sets up. Its kubelet starts before the CA is known.
     pub fn install_after_init(&self, planned: &mut Planned) {
         let mut steps = self.install(planned);
-        steps.push(unit::unit(&self.node.host, KUBELET, UnitVerb::Restart));
+        if !steps.is_empty() {
+            steps.push(unit::unit(&self.node.host, KUBELET, UnitVerb::Restart));
+        }
         planned.steps.extend(steps);
     }
 
@@ -166,7 +174,7 @@ impl<'a> Serving<'a> {
     ) -> Option<&'static str> {
         // kubeadm signs with the first CA of a bundle.
         let end_of_ca = end_of(cas.first()?)?;
-        if end_of_ca <= now || !found.has_supported_key() {
+        if self.addresses.is_empty() || end_of_ca <= now || !found.has_supported_key() {
             return None;
         }
         let name = found.common_name()?;
