@@ -419,6 +419,7 @@ fn way_forward() -> Help {
 
 fn way_back(old: &str, new: &str) -> String {
     format!(
-        " As long as no node has run {new}, you can also set `kubernetes_version` back to {old:?}."
+        " Once a node has run {new}, that is the only way. If the next plan offers it under \
+         `Rollback`, you can also set `kubernetes_version` back to {old:?}."
     )
 }
