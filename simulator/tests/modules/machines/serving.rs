@@ -140,3 +140,13 @@ async fn key_that_has_changed_since_the_plan_gets_no_certificate() {
     assert_fails(outcome, &["changed"]);
     assert_eq!(read(&cluster.host("worker0"), CERTIFICATE), own);
 }
+
+#[tokio::test(start_paused = true)]
+async fn ca_that_cannot_sign_leaves_the_kubelet_its_own_certificate() {
+    let cluster = Cluster::before_upgrade().await;
+    let no_ca = read(&cluster.host("worker1"), CERTIFICATE);
+    sign_own_certificate(&mut cluster.host("worker0").world());
+    cluster.host("worker0").put("/etc/kubernetes/pki/ca.crt", 0o600, no_ca.as_bytes());
+    let steps = cluster.bench.plan(&at(OLD)).await.steps;
+    assert!(!steps.concat().contains(CERTIFICATE), "{steps:#?}");
+}

@@ -13,6 +13,7 @@ mod addresses;
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::net::IpAddr;
+use std::slice;
 use std::time::Duration;
 
 use quorate_engine::diag::Diagnostic;
@@ -39,8 +40,8 @@ use crate::kubeadm::spec::paths::KUBELET;
 use crate::kubeadm::spec::registration::Registration;
 use crate::pki::ca_expiry;
 use crate::tls::{
-    AltName, Certificate, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey, Profile, Template,
-    random_serial,
+    self, AltName, Certificate, ExtendedUse, KeyAlgorithm, LeafRequest, PrivateKey, Profile,
+    Template, random_serial,
 };
 
 const CERTIFICATE: &str = "/var/lib/kubelet/pki/kubelet.crt";
@@ -51,6 +52,8 @@ const NEW_KEY: &str = "/var/lib/kubelet/pki/quorate.key";
 /// certificate with which they have started. (kubernetes/kubernetes#133654)
 const FIRST_THAT_RELOADS: u32 = 36;
 const LIMIT: Duration = Duration::from_secs(30);
+/// What a node shows goes into the state, which a worker must not be able to fill.
+const MAX_FOUND_BYTES: usize = 64 * 1024;
 
 /// Reads the certificate of a kubelet and the CAs of its node, for [`found_in`].
 ///
@@ -63,7 +66,8 @@ pub(super) fn asks(host: &Host) -> [Ask; 2] {
 /// Returns the certificate in the replies to [`asks`] and the CAs after it, as PEM.
 pub(super) fn found_in(replies: &[Reply]) -> Option<String> {
     let [Reply::Value(own), Reply::Value(cas)] = replies else { return None };
-    Some(Certificate::from_pem(own.as_str()?).ok()?.to_pem() + cas.as_str()?)
+    let found = Certificate::from_pem(own.as_str()?).ok()?.to_pem() + cas.as_str()?;
+    (found.len() <= MAX_FOUND_BYTES).then_some(found)
 }
 
 /// Returns true for the step that gives a running kubelet a certificate. It stops nothing, and
@@ -141,6 +145,10 @@ impl<'a> Serving<'a> {
 
     /// Plans a new certificate for a running kubelet, if the one that it has needs a successor.
     pub fn converge(&self, request: &PlanRequest<'_>, planned: &mut Planned) {
+        // Without the CA's key, the step would fail in every apply.
+        if self.sealed_keys().is_none_or(Value::is_null) {
+            return;
+        }
         let Some(pem) = found_before(request) else { return };
         let Ok(found) = Certificate::bundle(&pem) else { return };
         let Some((own, cas)) = found.split_first() else { return };
@@ -173,8 +181,10 @@ impl<'a> Serving<'a> {
         now: i64,
     ) -> Option<&'static str> {
         // kubeadm signs with the first CA of a bundle.
-        let end_of_ca = end_of(cas.first()?)?;
-        if self.addresses.is_empty() || end_of_ca <= now || !found.has_supported_key() {
+        let signer = cas.first()?;
+        let moment = OffsetDateTime::from_unix_timestamp(now).ok()?;
+        let can_sign = tls::check_issuer(slice::from_ref(signer), moment).is_ok();
+        if self.addresses.is_empty() || !can_sign || !found.has_supported_key() {
             return None;
         }
         let name = found.common_name()?;
@@ -185,7 +195,7 @@ impl<'a> Serving<'a> {
         let not_after = end_of(found)?;
         let left = time::Duration::seconds(not_after.saturating_sub(now));
         let is_due = self.declared.renewal_window().is_due(left)
-            && !ca_expiry::is_capped(not_after, end_of_ca);
+            && !ca_expiry::is_capped(not_after, end_of(signer)?);
         let is_trusted = cas.iter().any(|ca| found.verify_chain(&[], ca).is_ok());
         let needs_successor = is_due || !is_trusted || addresses != self.addresses;
         needs_successor.then_some("renew the serving certificates of the kubelets")
@@ -194,8 +204,12 @@ impl<'a> Serving<'a> {
     fn mark_as_issued(&self, planned: &mut Planned) {
         let certificate = [Names::<JoinAttrs>::serving_certificate_pem];
         planned.after = attrs::with_unknown(&planned.after, &SCHEMA, &certificate);
-        // The raw value, because it is unknown if the same run captures the keys.
-        planned.unseals = self.cluster.attr(Names::<Captured>::sealed_keys).cloned();
+        planned.unseals = self.sealed_keys().cloned();
+    }
+
+    /// Returns the raw value, because it is unknown if the same run captures the keys.
+    fn sealed_keys(&self) -> Option<&Value> {
+        self.cluster.attr(Names::<Captured>::sealed_keys)
     }
 
     fn user(&self) -> String {
@@ -331,6 +345,14 @@ mod tests {
         };
         let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256).unwrap();
         Authority::create(&request, key).unwrap().certificate().to_pem()
+    }
+
+    #[test]
+    fn oversized_bundle_of_a_node_is_not_recorded() {
+        let own = certificate_of("w0@1767225600");
+        let found = |cas: String| found_in(&[own.clone(), cas].map(|pem| Reply::Value(pem.into())));
+        assert_eq!(found(own.repeat(2)), Some(own.repeat(3)));
+        assert_eq!(found(own.repeat(1000)), None);
     }
 
     #[test]
