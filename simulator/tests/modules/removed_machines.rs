@@ -193,11 +193,11 @@ async fn failure_at_any_step_locks_nobody_out_and_the_next_apply_revokes() {
 #[tokio::test(start_paused = true)]
 async fn reverted_removal_revokes_nothing() {
     let cluster = Cluster::of(3).await;
-    cluster.host("infra3").fault(1, HostFault::Fail);
+    cluster.simulation.limit_promotions(Some(0));
     let (_, outcome) = cluster.bench.try_run(&config(&ALL[1..4], ""), Goal::Converge, true).await;
     assert!(outcome.unwrap().warnings.iter().any(|it| it.summary.ends_with("not revoked yet")));
     assert_eq!(cluster.simulation.voters(), NAMES[..3]);
-    cluster.host("infra3").world().fault = None;
+    cluster.simulation.limit_promotions(None);
     let original = config(&ALL[..3], "");
     cluster.bench.apply(&original).await;
     let revoked = cluster.simulation.revoked_everywhere().unwrap();
