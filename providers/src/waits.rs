@@ -21,6 +21,7 @@ use crate::kubeadm::plan::service;
 use crate::kubeadm::resource::kube_proxy::steps::ProxyWorks;
 use crate::kubeadm::resource::manifest::pod_network;
 use crate::kubeadm::resource::{cluster, join, node_config, readiness};
+use crate::kubeadm::turn::pod_network::{self as node_network, NodeNetworkWait};
 use crate::kubeadm::turn::restart;
 use crate::kubelet::dropin;
 
@@ -88,6 +89,7 @@ waits! {
         InEffect(in_effect::InEffect),
         NodeChange(node_config::waits::NodeWait),
         NodeHealth(gate::KubernetesWorks),
+        NodeNetwork(NodeNetworkWait),
         Restart(restart::RestartWait),
         Runtime(service::RuntimeServes),
         Startup(startup::CouldStartAgain),
@@ -127,6 +129,7 @@ pub(crate) fn status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatu
         Wait::InEffect(in_effect::InEffect) => in_effect::status(replies),
         Wait::NodeChange(wait) => node_config::waits::status(wait, step, replies),
         Wait::NodeHealth(wait) => gate::status(&wait, replies),
+        Wait::NodeNetwork(wait) => node_network::status(&wait, replies),
         Wait::Restart(wait) => restart::status(wait, replies),
         Wait::Runtime(service::RuntimeServes) => service::status(replies),
         Wait::Startup(startup::CouldStartAgain) => startup::status(step, replies),

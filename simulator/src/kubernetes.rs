@@ -263,7 +263,8 @@ impl Inner {
                 Some(Reply::Connections(to.iter().map(connect).collect()))
             }
             Query::Connections { to } if to.iter().all(|(_, port)| *port == 53) => {
-                let connect = |(to, _): &(String, u16)| self.kubernetes.objects.connect(host, to);
+                let connect =
+                    |(to, _): &(String, u16)| self.kubernetes.objects.connect(host, world, to);
                 Some(Reply::Connections(to.iter().map(connect).collect()))
             }
             Query::Http { url } if is_node && url.ends_with(":10248/healthz") => {

@@ -773,7 +773,8 @@ impl ServiceSimulator for Simulation {
             if let Ok(change) = ProxyChange::deserialize(&call["ChangeKubeProxy"]) {
                 return self.change_kube_proxy(&change);
             }
-            if let Some(node) = call["RestartFlannel"].as_str() {
+            let restarted = call["RestartFlannel"].as_str();
+            if let Some(node) = restarted.or(call["RestartIfCutOff"]["node"].as_str()) {
                 self.inner().kubernetes.objects.cut_off.remove(node);
             }
             if call.get("SpreadDns").is_some() {

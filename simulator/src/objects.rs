@@ -6,6 +6,7 @@ use quorate_engine::world::Connection;
 use quorate_providers::kubeadm::api::bindings::{Binding, PREFIX, SetBinding};
 use quorate_providers::kubeadm::api::network::{Network, NetworkNode, NetworkPod};
 use quorate_providers::kubeadm::api::objects::ApplyObject;
+use quorate_transport::fake::World;
 use serde_json::{Value as Json, json};
 
 use super::{Inner, Simulation};
@@ -41,6 +42,10 @@ pub struct Objects {
     /// The nodes, with hosts of the same name, that no packet of a pod reaches or leaves until
     /// their Flannel restarts.
     pub cut_off: BTreeSet<String>,
+    /// The hosts whose own firewall drops the packets of pods, which no restart changes.
+    pub firewalled: BTreeSet<String>,
+    /// The hosts that have such a firewall once they have rebooted.
+    pub firewalled_at_boot: BTreeSet<String>,
 }
 
 impl Simulation {
@@ -122,11 +127,14 @@ impl Objects {
     }
 
     /// Connects from a host to a pod of CoreDNS.
-    pub(super) fn connect(&self, host: &str, address: &str) -> Connection {
+    pub(super) fn connect(&self, host: &str, world: &World, address: &str) -> Connection {
         let mut pods = self.dns_nodes.iter().enumerate();
         let is_target_cut_off = pods
             .any(|(number, node)| dns_address(number) == address && self.cut_off.contains(node));
-        if self.is_overlay_blocked || is_target_cut_off || self.cut_off.contains(host) {
+        let has_firewall = self.is_overlay_blocked
+            || self.firewalled.contains(host)
+            || (self.firewalled_at_boot.contains(host) && world.reboots > 0);
+        if has_firewall || is_target_cut_off || self.cut_off.contains(host) {
             return Connection::Failed("Connection timed out".to_owned());
         }
         Connection::Open

@@ -196,14 +196,22 @@ impl Inventory {
     }
 
     /// Queries the clusters of which some nodes are among the `machines`.
-    pub async fn survey(self, look: &dyn Look, machines: &[Machine<'_>]) -> Vec<KubernetesRollout> {
+    pub async fn survey(
+        self,
+        look: &dyn Look,
+        machines: &[Machine<'_>],
+        request: &Request,
+    ) -> Vec<KubernetesRollout> {
         let mut rollouts = Vec::new();
         for cluster in self.own.into_iter().chain(self.others) {
             let nodes = machines.iter().filter_map(|machine| machine.node.as_ref());
             let own = nodes.filter(|node| cluster.nodes.contains(node));
             let selected: BTreeSet<String> = own.map(|node| node.name.clone()).collect();
             if !selected.is_empty() {
-                let survey = NodeSurvey::take(look, &cluster, &selected).await;
+                let mut survey = NodeSurvey::take(look, &cluster, &selected).await;
+                if request.reboot.is_some() {
+                    survey.test_pod_network(look, &cluster).await;
+                }
                 rollouts.push(KubernetesRollout {
                     repaired: selected,
                     ..KubernetesRollout::new(cluster, survey)

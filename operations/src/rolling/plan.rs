@@ -123,7 +123,7 @@ pub async fn plan(
     let witnesses = preflight::witnesses_of_bastions(state, registry, &pending);
     preflight::check_machines(look, &witnesses, &pending, &request).await?;
 
-    let kubernetes = inventory.survey(look, &machines).await;
+    let kubernetes = inventory.survey(look, &machines, &request).await;
     let api_servers = servers.iter().map(|server| &server.host).collect();
     let planner = Planner {
         all: &all,

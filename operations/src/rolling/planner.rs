@@ -42,6 +42,15 @@ impl Stage {
     pub fn has_restarted(self) -> bool {
         self <= Stage::Restarted
     }
+
+    /// Returns `None` if nothing is left to do for the machine's node.
+    fn attempt(self) -> Option<NodeAttempt> {
+        match self {
+            Stage::Finished => None,
+            Stage::Restarted | Stage::Begun => Some(NodeAttempt::Resumed),
+            Stage::Untouched => Some(NodeAttempt::First),
+        }
+    }
 }
 
 pub(super) struct Planner<'a> {
@@ -119,7 +128,9 @@ impl Planner<'_> {
         }
         if let Some(node) = node {
             turn.is_cordoned = node.guards.uncordon.is_some();
-            turn.release.extend(node.guards.verify.into_iter().chain(node.guards.uncordon));
+            turn.release.extend(node.guards.verify);
+            turn.release.extend(self.pod_network_check(machine, stage));
+            turn.release.extend(node.guards.uncordon);
             turn.await_pinned = node.guards.await_pinned;
             turn.disruption = Some(node.disruption);
         }
@@ -136,11 +147,7 @@ impl Planner<'_> {
         turn: &mut RestartTurn,
     ) -> Result<Option<NodeTurn>, Refusal> {
         let Some((rollout, node)) = self.node(machine) else { return Ok(None) };
-        let attempt = match stage {
-            Stage::Finished => return Ok(None),
-            Stage::Restarted | Stage::Begun => NodeAttempt::Resumed,
-            Stage::Untouched => NodeAttempt::First,
-        };
+        let Some(attempt) = stage.attempt() else { return Ok(None) };
         if self.request.reboot.is_some() {
             preflight::check_drainable(rollout, node)?;
             return Ok(Some(rollout.turn(node, MachineAction::Reboot, attempt)));
@@ -155,6 +162,13 @@ impl Planner<'_> {
             programs.insert(0, "etcd".to_owned());
         }
         Ok(Some(rollout.turn(node, MachineAction::Restart(programs), attempt)))
+    }
+
+    fn pod_network_check(&self, machine: &Machine<'_>, stage: Stage) -> Vec<Step> {
+        match (self.node(machine), stage.attempt()) {
+            (Some((rollout, node)), Some(attempt)) => rollout.check_after_reboot(node, attempt),
+            _ => Vec::new(),
+        }
     }
 
     fn method(&self, machine: &Machine<'_>) -> Result<Option<Method>, Refusal> {

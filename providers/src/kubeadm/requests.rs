@@ -10,6 +10,7 @@ use super::encryption::installed::KeysRequest;
 use super::encryption::usage::UsageRequest;
 use crate::kubeadm::api::bindings::{BindingsQuery, SetBinding};
 use crate::kubeadm::api::client::ClientCall;
+use crate::kubeadm::api::crossing::RestartIfCutOff;
 use crate::kubeadm::api::drain::{NodeEdit, NodeQuery};
 use crate::kubeadm::api::dry_run::DryRun;
 use crate::kubeadm::api::kube_proxy::ProxyChange;
@@ -75,6 +76,8 @@ impl ApiServerCall {
         } else if let Some(request) = self.of_kind::<SetBinding>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<RestartFlannel>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<RestartIfCutOff>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<ProxyChange>() {
             Box::pin(request.run(caller)).await

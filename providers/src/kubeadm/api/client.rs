@@ -40,6 +40,7 @@ const PREVIOUS_ETCD: &str = "quorate/former-etcd";
 /// ConfigMap can be modified concurrently.
 const MAX_ATTEMPTS: usize = 6;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const GET: (Method, String) = (Method::GET, String::new());
 
 /// A request that this client answers by itself.
 #[derive(Debug, Serialize, Deserialize)]
@@ -151,9 +152,11 @@ impl ClientCall {
     /// Runs one of this module's queries.
     pub async fn ask(&self, caller: &Caller) -> Result<Reply, WorldError> {
         match self {
-            ClientCall::Probe(url) => return get_url(caller, url, tls_client::anonymous()).await,
+            ClientCall::Probe(url) => {
+                return send_to_url(caller, url, tls_client::anonymous(), GET).await;
+            }
             ClientCall::Get { route: ApiRoute::Kubeconfig(kubeconfig), path } => {
-                return get_with(caller, kubeconfig, path).await;
+                return send_with(caller, kubeconfig, path, GET).await;
             }
             _ => {}
         }
@@ -235,7 +238,7 @@ impl Client<'_> {
     }
 
     async fn get(&self, path: &str) -> Result<Reply, WorldError> {
-        self.send(path, (Method::GET, String::new())).await
+        self.send(path, GET).await
     }
 
     async fn put(&self, path: &str, body: &Json) -> Result<Reply, WorldError> {
@@ -312,26 +315,32 @@ fn socket_in(manifest: &str) -> Option<SocketAddr> {
 }
 
 /// Reads a path from the server that a kubeconfig names.
-async fn get_with(caller: &Caller, kubeconfig: &str, path: &str) -> Result<Reply, WorldError> {
+pub(crate) async fn send_with(
+    caller: &Caller,
+    kubeconfig: &str,
+    path: &str,
+    message: (Method, String),
+) -> Result<Reply, WorldError> {
     // The name may come from a manifest, so one that cannot be read must not fail the host.
     let Ok(Some(config)) = Kubeconfig::read(caller, kubeconfig).await else {
         return Ok(Reply::Value(format!("{kubeconfig} cannot be read").into()));
     };
     let url = format!("{}{path}", config.server().unwrap_or_default());
-    get_url(caller, &url, config.client(caller).await).await
+    send_to_url(caller, &url, config.client(caller).await, message).await
 }
 
-async fn get_url(
+async fn send_to_url(
     caller: &Caller,
     url: &str,
     tls: Result<Arc<ClientConfig>, String>,
+    message: (Method, String),
 ) -> Result<Reply, WorldError> {
     let tls = match tls {
         Ok(tls) => tls,
         Err(why) => return Ok(Reply::Value(why.into())),
     };
     let Some(endpoint) = Endpoint::parse(url) else { return Ok(invalid_url(url)) };
-    caller.reply(&endpoint, endpoint.tls.then_some(tls), (Method::GET, String::new()), LIMIT).await
+    caller.reply(&endpoint, endpoint.tls.then_some(tls), message, LIMIT).await
 }
 
 /// Parts of a URL come from the host's files, so an invalid one is a failed query.

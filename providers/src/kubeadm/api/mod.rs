@@ -3,6 +3,7 @@
 pub mod add_ons;
 pub mod bindings;
 pub(crate) mod client;
+pub(crate) mod crossing;
 pub mod drain;
 pub(crate) mod dry_run;
 pub mod kube_proxy;

@@ -3,25 +3,25 @@
 use std::net::IpAddr;
 
 use quorate_engine::advice::{Quorate, Scope, help};
-use quorate_engine::world::{Connection, Query, Reply, WorldError};
+use quorate_engine::world::{Host, Look, Reply, WorldError};
 use quorate_transport::error;
 use quorate_transport::services::Caller;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::add_ons::{self, AddOns, DaemonSet};
-use super::client::{self, ApiRoute, get_own};
+use super::client::get_own;
+use super::crossing::Crossing;
 use super::drain::cordon::{Ready, Scheduling};
 use super::kube_proxy::ProxyQuery;
-use super::request::NodeRequest;
-use super::response::{elements, object_in, why_unusable};
+use super::request::{self, NodeRequest};
+use super::response::elements;
 use super::{drain, kubelets, paging};
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
-use crate::kubeadm::spec::paths::{ADMIN_CONF, KUBELET_CONF, MANIFEST};
+use crate::kubeadm::spec::paths::{ADMIN_CONF, MANIFEST};
 use crate::kubelet::failure_log::plain;
 
-/// A kubelet may read this object, but no pod of another node. (Kubernetes, `NodeRules`)
-const DNS_ENDPOINTS: &str = "/api/v1/namespaces/kube-system/endpoints/kube-dns";
 pub(crate) const DNS_PORT: u16 = 53;
 /// The taint that a node keeps for a moment after it has become ready.
 const NOT_READY_TAINT: &str = "node.kubernetes.io/not-ready";
@@ -85,8 +85,6 @@ pub struct NetworkPod {
     pub daemon_set: Option<String>,
     /// True for CoreDNS.
     pub is_dns: bool,
-    /// True for kube-router.
-    pub enforces_policies: bool,
     /// True if it passes its readiness probes.
     pub is_ready: bool,
     /// Why it cannot start, if the API says so.
@@ -114,7 +112,6 @@ impl NetworkPod {
             address: pod["status"]["podIP"].as_str().and_then(|address| address.parse().ok()),
             daemon_set: owner.map(|owner| text(&owner["name"])),
             is_dns,
-            enforces_policies: metadata["labels"]["k8s-app"] == "kube-router",
             is_ready: condition(pod, "Ready")["status"] == "True",
             failure: failure_of(pod),
         })
@@ -184,24 +181,12 @@ impl Network {
     }
 }
 
-/// The result of connecting from a node to a pod of CoreDNS on another one.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) enum Crossing {
-    Works,
-    /// With the name of the other node.
-    Fails(String),
-    /// No other node has a pod that serves.
-    NoTarget,
-    /// The join of the host has failed.
-    NoNode,
-}
-
 /// A query whose reply [`drain::decode`] reads.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum NetworkQuery {
     /// The [`Network`].
     State,
-    /// The [`Crossing`] of the node with this name, which is the queried host.
+    /// The [`Crossing`] of the queried host, if that is a node. It has this name.
     CrossFrom(String),
     /// The [`AddOns`], with these DaemonSets.
     AddOns(Vec<DaemonSet>),
@@ -216,44 +201,21 @@ impl NodeRequest for NetworkQuery {
 }
 
 impl NetworkQuery {
+    /// Sends the query to a host. Returns `None` if it fails.
+    pub async fn ask<T: DeserializeOwned>(self, look: &dyn Look, host: &Host) -> Option<T> {
+        let replies = look.ask(host, vec![request::query(&self)]).await.ok()?;
+        drain::decode(replies.first()).ok()
+    }
+
     pub async fn answer(&self, caller: &Caller) -> Reply {
         let result = match self {
             NetworkQuery::State => json!(Network::read(caller).await),
-            NetworkQuery::CrossFrom(name) => json!(cross(caller, name).await),
+            NetworkQuery::CrossFrom(name) => json!(Crossing::from_node(caller, name).await),
             NetworkQuery::AddOns(wanted) => json!(AddOns::read(caller, wanted).await),
             NetworkQuery::Kubelets(nodes) => json!(kubelets::find_unreachable(caller, nodes).await),
             NetworkQuery::KubeProxy(query) => Box::pin(query.answer(caller)).await,
         };
         Reply::Message(result.to_string().as_bytes().into())
-    }
-}
-
-async fn cross(caller: &Caller, own_name: &str) -> Result<Crossing, String> {
-    if !caller.exists(KUBELET_CONF).await.map_err(|error| error.detail)? {
-        return Ok(Crossing::NoNode);
-    }
-    let route = ApiRoute::Kubeconfig(KUBELET_CONF.to_owned());
-    let query = client::get(&caller.host, route, DNS_ENDPOINTS).query;
-    let endpoints = match caller.answer(&query).await.map_err(|error| error.detail)? {
-        Reply::Http { status: 404, .. } => return Ok(Crossing::NoTarget),
-        reply => object_in(&reply).ok_or_else(|| why_unusable(&reply))?,
-    };
-    let mut addresses = elements(&endpoints["subsets"]).flat_map(|it| elements(&it["addresses"]));
-    let Some(target) = addresses.find(|address| address["nodeName"] != own_name) else {
-        return Ok(Crossing::NoTarget);
-    };
-    let connect = Query::Connections { to: vec![(text(&target["ip"]), DNS_PORT)] };
-    let mut replies =
-        caller.batcher.clone().ask(vec![connect]).await.map_err(|error| error.detail)?;
-    let Some(Ok(Reply::Connections(attempts))) = replies.pop() else {
-        return Err("it cannot try a connection".to_owned());
-    };
-    match attempts.first() {
-        Some(Connection::Open) => Ok(Crossing::Works),
-        Some(Connection::Failed(_) | Connection::Refused) => {
-            Ok(Crossing::Fails(text(&target["nodeName"])))
-        }
-        _ => Err("it cannot try a connection, which needs bash".to_owned()),
     }
 }
 

@@ -11,5 +11,6 @@ pub mod health;
 pub mod in_effect;
 pub(crate) mod inspection;
 pub(crate) mod other_pods;
+pub(crate) mod pod_traffic;
 pub(crate) mod reading;
 pub mod startup;

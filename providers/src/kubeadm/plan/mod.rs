@@ -11,6 +11,7 @@ mod node_names;
 mod other_workers;
 mod package;
 mod phases;
+mod pod_network;
 mod pod_ranges;
 mod preparation;
 mod removal;
@@ -29,6 +30,7 @@ mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_engine::plan::Job;
 use quorate_engine::provider::host_checks::StoredObjects;
 use quorate_engine::provider::machines::{
     Disruption, MachineRollout, Machines, NodeReport, ObjectChange, PlannedChanges, Worker,
@@ -70,6 +72,8 @@ struct SurveyRequest {
     secret_files: Vec<(Host, SecretFiles)>,
     /// True if the plan upgrades kubeadm's add-ons.
     reads_addons: bool,
+    /// True if nodes join.
+    tests_pod_network: bool,
 }
 
 #[async_trait::async_trait]
@@ -85,6 +89,7 @@ impl Machines for RollingMachines {
             static_pod_hosts: static_pod_hosts(plan),
             new_machines: removal::setups(plan).map(|(_, host)| host.address()).collect(),
             workers: Workers::of(plan.stored),
+            network_checks: Vec::new(),
             turns: Vec::new(),
             requests: BTreeMap::new(),
             result: MachineRollout::default(),
@@ -128,9 +133,12 @@ impl Machines for RollingMachines {
     async fn survey(&self, look: &dyn Look, request: &Json) -> Json {
         let requests = BTreeMap::<String, SurveyRequest>::deserialize(request).unwrap_or_default();
         let mut surveys = BTreeMap::new();
-        for (name, SurveyRequest { cluster, selected, secret_files, reads_addons, .. }) in requests
-        {
+        for (name, request) in requests {
+            let SurveyRequest { cluster, selected, secret_files, reads_addons, .. } = request;
             let mut survey = NodeSurvey::take(look, &cluster, &selected).await;
+            if request.tests_pod_network {
+                survey.test_pod_network(look, &cluster).await;
+            }
             for (host, files) in secret_files {
                 let paths = files.find_irreplaceable(look, &host).await;
                 survey.irreplaceable_files.insert(host.address().to_string(), paths);
@@ -165,6 +173,8 @@ struct NodePlanner<'a> {
     /// The addresses of the machines that the plan sets up as nodes.
     new_machines: BTreeSet<Text>,
     workers: Workers,
+    /// The jobs that end by checking the pod network of a new node.
+    network_checks: Vec<Job>,
     turns: Vec<Turn>,
     /// By the name of the cluster.
     requests: BTreeMap<String, SurveyRequest>,
@@ -231,6 +241,7 @@ impl<'a> NodePlanner<'a> {
                 || plan.objects.iter().any(|it| it.is_unfinished && !is_in_api(it)),
             secret_files: Vec::new(),
             reads_addons: false,
+            tests_pod_network: false,
         };
         self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
     }

@@ -25,6 +25,7 @@ impl<'a> NodePlanner<'a> {
 
         // Joins take nothing away, so they need no turns, and all run at once.
         self.describe_joins();
+        self.each(&["kubeadm_node"], Self::check_pod_network);
         self.each(&[cluster::KIND], Self::check_pod_ranges);
 
         // Settings: the new nodes can serve while the others restart.

@@ -403,7 +403,8 @@ impl<'a> NodePlanner<'a> {
     }
 
     fn order_removal(&mut self, job: Job, precedes: Vec<Job>) {
-        let follows = setups(self.plan).map(|(job, _)| job).collect();
+        let joins = setups(self.plan).map(|(job, _)| job);
+        let follows = joins.chain(self.network_checks.iter().copied()).collect();
         let turn = MachineTurn { follows, precedes, ..MachineTurn::of(job) };
         self.add_turn(Place::anywhere_in(Phase::Leave), turn);
     }

@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::edited_addons::EditedAddon;
 use crate::attrs;
 use crate::kube_formats::taint::CONTROL_PLANE_TAINT;
+use crate::kubeadm::api::add_ons::DaemonSet;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling, Stalls};
 use crate::kubeadm::api::drain::{self, AppNames, Apps, LocalVolume, NodeQuery, Pods};
 use crate::kubeadm::api::request;
@@ -36,6 +37,8 @@ pub struct Nodes {
     pub untainted: Vec<String>,
     /// The `drain_timeout` of each node that has one.
     pub drain_timeouts: BTreeMap<String, Duration>,
+    /// The DaemonSets of the pod network, if Quorate has installed it and can test it.
+    pub pod_network: Vec<DaemonSet>,
 }
 
 impl Nodes {
@@ -53,6 +56,7 @@ impl Nodes {
             unusable: BTreeSet::new(),
             untainted: cluster.untainted.clone(),
             drain_timeouts: BTreeMap::new(),
+            pod_network: cluster.installed.testable_network(),
         }
     }
 
@@ -124,6 +128,9 @@ pub struct NodeSurvey {
     /// The add-ons with changes by hand. They are read only for an upgrade.
     #[serde(default)]
     pub(super) edited_addons: Vec<EditedAddon>,
+    /// The nodes whose pod network works. They are tested only for a join and for a reboot.
+    #[serde(default)]
+    pub(super) with_pod_network: BTreeSet<String>,
 }
 
 impl NodeSurvey {

@@ -160,7 +160,7 @@ impl KubernetesRollout {
     }
 
     /// Returns true if an earlier run has cordoned a node.
-    fn is_left_cordoned(&self, node: &NodeHost) -> bool {
+    pub(super) fn is_left_cordoned(&self, node: &NodeHost) -> bool {
         let scheduling = self.survey.scheduling(node);
         scheduling.is_some_and(|scheduling| scheduling.cordon == Some(Cordon::Quorate))
     }

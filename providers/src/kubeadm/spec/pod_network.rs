@@ -118,7 +118,7 @@ impl Tunnel {
 }
 
 /// Returns true if these objects run kube-router.
-pub(crate) fn has_kube_router(objects: &[Object]) -> bool {
+fn has_kube_router(objects: &[Object]) -> bool {
     objects.iter().flat_map(Object::images).any(|image| image.contains("/kube-router:"))
 }
 

@@ -7,7 +7,6 @@ mod kubelet_causes;
 mod outage;
 mod outdated_proxies;
 mod pod_health;
-mod pod_traffic;
 mod removed_nodes;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,8 +45,8 @@ use crate::tls::LEAF_LIFETIME;
 
 pub use self::outdated_proxies::OutdatedProxy;
 pub use self::pod_health::{DaemonFault, InstalledAddOns, PodHealth};
-pub use self::pod_traffic::{BrokenNode, NetworkFault};
 pub use self::removed_nodes::RemovedNode;
+pub use crate::kubeadm::observe::pod_traffic::{BrokenNode, NetworkFault};
 
 /// A Kubernetes cluster: the nodes that the objects of one module list.
 #[derive(Clone, Debug)]
@@ -124,11 +123,6 @@ impl Kubernetes {
             cluster.pools = pools_in(&state.objects_of(&["kubeadm_node"], registry), &addr.module);
             let objects = state.objects_of(&[cluster::KIND, "systemd_service"], registry);
             cluster.outdated_proxies = OutdatedProxy::all_in(&objects, &addr.module);
-            for (manifest, object) in state.objects_of(&[manifest::KIND], registry) {
-                if manifest.module == addr.module {
-                    cluster.installed.add_manifest(&object);
-                }
-            }
             let nodes = &cluster.nodes;
             cluster.outdated_proxies.retain(|proxy| nodes.iter().any(|it| it.name == proxy.node));
         }
@@ -145,6 +139,11 @@ impl Kubernetes {
                 .or_insert_with(|| Kubernetes::empty(Some(addr.clone())));
             cluster.add(object);
             cluster.untainted.extend(join::untainted_name(object));
+        }
+        for (addr, object) in &stored(&[manifest::KIND]) {
+            if let Some(cluster) = by_module.get_mut(&addr.module) {
+                cluster.installed.add_manifest(object);
+            }
         }
         let mut clusters: Vec<Kubernetes> = by_module.into_values().collect();
         clusters.retain(|cluster| !cluster.nodes.is_empty());

@@ -3,18 +3,16 @@
 use std::collections::BTreeSet;
 
 use quorate_engine::value::Value;
-use quorate_engine::world::{Host, Look, join_all};
-use serde::de::DeserializeOwned;
+use quorate_engine::world::{Look, join_all};
 
-use super::pod_traffic::{self, BrokenNode, NodeTrial};
 use super::{Kubernetes, ReportedNode};
 use crate::kube_formats::manifest::Object;
 use crate::kubeadm::api::add_ons::{AddOns, Coverage, DaemonSet, Dns};
-use crate::kubeadm::api::drain::decode;
+use crate::kubeadm::api::crossing::Targets;
 use crate::kubeadm::api::kubelets::UnreachableKubelet;
 use crate::kubeadm::api::network::{NetworkPod, NetworkQuery};
-use crate::kubeadm::api::request;
 use crate::kubeadm::observe::health::{NodePart, PartReadiness};
+use crate::kubeadm::observe::pod_traffic::{self, BrokenNode, NodeTrial};
 use crate::kubeadm::resource::manifest;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::pod_network::Tunnel;
@@ -54,6 +52,16 @@ impl InstalledAddOns {
     pub fn flannel(&self) -> Option<DaemonSet> {
         let mut objects = self.network.chunks(1);
         DaemonSet::all_in(objects.find(|object| manifest::has_flannel(object))?).pop()
+    }
+
+    /// Returns the DaemonSets that carry the traffic of pods, if connections to CoreDNS can test
+    /// them. Beside Flannel, any other only enforces policies.
+    pub(crate) fn testable_network(&self) -> Vec<DaemonSet> {
+        match self.flannel() {
+            _ if !self.has_dns => Vec::new(),
+            Some(flannel) => vec![flannel],
+            None => DaemonSet::all_in(&self.network),
+        }
     }
 
     fn daemon_sets(&self) -> Vec<DaemonSet> {
@@ -103,8 +111,8 @@ impl Kubernetes {
         let own = self.nodes.iter().map(ReportedNode::object_name);
         let names = own.filter(|name| ready.contains(name)).map(str::to_owned).collect();
         let (add_ons, kubelets) = tokio::join!(
-            ask::<AddOns>(look, &via.host, NetworkQuery::AddOns(self.installed.daemon_sets())),
-            ask(look, &via.host, NetworkQuery::Kubelets(names)),
+            NetworkQuery::AddOns(self.installed.daemon_sets()).ask::<AddOns>(look, &via.host),
+            NetworkQuery::Kubelets(names).ask(look, &via.host),
         );
         let unreachable_kubelets = kubelets.unwrap_or_default();
         let Some(add_ons) = add_ons else {
@@ -162,7 +170,7 @@ impl Kubernetes {
             return Vec::new();
         }
         let is_testable = self.installed.has_dns && !add_ons.is_dns_isolated;
-        let targets = if is_testable { pod_traffic::targets(&add_ons.pods, ready) } else { vec![] };
+        let targets = Targets::among(&add_ons.pods, |node| is_testable && ready.contains(node));
         let tunnel = self.installed.tunnel();
         let nodes = self.nodes.iter().filter(|node| ready.contains(node.object_name()));
         let trials =
@@ -193,9 +201,4 @@ fn fault_of(
     let covered: BTreeSet<&str> = pods.iter().filter_map(|pod| pod.node.as_deref()).collect();
     let bare: Vec<String> = ready.difference(&covered).map(|name| (*name).to_owned()).collect();
     (!bare.is_empty()).then_some(DaemonFault::NoPodOn(bare))
-}
-
-async fn ask<T: DeserializeOwned>(look: &dyn Look, host: &Host, query: NetworkQuery) -> Option<T> {
-    let replies = look.ask(host, vec![request::ask(host, &query).query]).await.ok()?;
-    decode(replies.first()).ok()
 }

@@ -6,4 +6,5 @@ pub(crate) mod decision_table;
 pub(crate) mod guards;
 pub(crate) mod manifest_edit;
 pub mod order;
+pub(crate) mod pod_network;
 pub mod restart;

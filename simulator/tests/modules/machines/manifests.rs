@@ -79,8 +79,8 @@ async fn first_apply_waits_for_kube_router_and_names_the_port_of_wireguard() {
         objects.is_overlay_blocked = true;
         objects.system_pods.push(json!({
             "metadata": {
-                "namespace": "kube-system", "name": "x", "labels": { "k8s-app": "kube-router" },
-                "ownerReferences": [{ "kind": "DaemonSet" }],
+                "namespace": "kube-system", "name": "x",
+                "ownerReferences": [{ "kind": "DaemonSet", "name": "kube-router" }],
             },
             "spec": { "nodeName": "cp1", "hostNetwork": true },
         }));

@@ -5,7 +5,7 @@ use quorate_operations::health::checks::Severity;
 use serde_json::{Value as Json, json};
 
 use super::shared::config;
-use super::{Cluster, assert_fails};
+use super::{Cluster, NONE, assert_fails, reboot};
 use crate::nodes::{finding, status};
 
 const CHECKS: [&str; 5] = [
@@ -20,7 +20,7 @@ impl Cluster {
     /// Returns the README's cluster, with CoreDNS on cp0 and cp1.
     async fn with_add_ons() -> Cluster {
         let cluster = Cluster::shared().await;
-        cluster.simulation.kubernetes(|api| api.kube_proxy = Some("1.34.1".to_owned()));
+        cluster.simulation.kubernetes(|api| api.kube_proxy = Some("1.37.3".to_owned()));
         cluster.simulation.objects(|api| api.dns_nodes = vec!["cp0".into(), "cp1".into()]);
         cluster
     }
@@ -217,4 +217,107 @@ async fn node_that_takes_pods_also_takes_the_traffic_of_load_balancers() {
     cluster.simulation.kubernetes(|api| api.delete_node("cp2"));
     cluster.apply(&open).await.unwrap();
     assert!(!is_excluded());
+}
+
+const RESTART: &str = "restart the pod network's pod";
+
+fn network_checks(steps: &[String]) -> usize {
+    steps.iter().filter(|step| step.contains(RESTART)).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_node_that_is_cut_off_gets_one_restart_of_its_network() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.install("cp3");
+    let replaced = config(&["cp0", "cp1", "cp3"]);
+    assert_eq!(network_checks(&cluster.bench.plan(&replaced).await.steps), 1);
+    cluster.simulation.objects(|api| api.cut_off.insert("cp3".to_owned()));
+    cluster.apply(&replaced).await.unwrap();
+    cluster.pod_findings(&[]).await;
+    assert_eq!(cluster.bench.plan(&replaced).await.steps, NONE);
+}
+
+#[tokio::test(start_paused = true)]
+async fn successor_without_a_pod_network_gets_no_pods_and_does_not_join_twice() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.install("cp3");
+    cluster.simulation.objects(|api| api.firewalled.insert("cp3".to_owned()));
+    let replaced = config(&["cp0", "cp1", "cp3"]);
+    let parts = ["cannot connect to CoreDNS on cp0 or cp1", "Pods on cp3 have no network"];
+    assert_fails(cluster.apply(&replaced).await, &parts);
+    assert_eq!(cluster.cordoned(), NONE);
+    assert_eq!(cluster.simulation.api_servers().get("cp2"), Some(&true));
+
+    cluster.simulation.objects(|api| api.firewalled.clear());
+    let steps = cluster.bench.plan(&replaced).await.steps.concat();
+    assert!(!steps.contains("kubeadm join"), "{steps}");
+    cluster.apply(&replaced).await.unwrap();
+    cluster.pod_findings(&[]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn lost_member_is_replaced_although_its_successor_has_no_pod_network() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.power_off("cp2");
+    cluster.install("cp3");
+    cluster.simulation.objects(|api| api.firewalled.insert("cp3".to_owned()));
+    assert_fails(cluster.apply(&config(&["cp0", "cp1", "cp3"])).await, &["Pods on cp3"]);
+    assert_eq!(cluster.simulation.healthy().len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn network_that_was_broken_before_or_is_isolated_holds_up_no_join_and_no_reboot() {
+    let policy = json!({ "spec": { "podSelector": {}, "policyTypes": ["Ingress"] } });
+    for is_isolated in [false, true] {
+        let cluster = Cluster::with_add_ons().await;
+        if is_isolated {
+            cluster.answer("networkpolicies", 200, &json!({ "items": [policy] }));
+            cluster.simulation.objects(|api| api.firewalled.insert("cp3".to_owned()));
+        } else {
+            cluster.simulation.objects(|api| api.is_overlay_blocked = true);
+        }
+        let reboot_steps = cluster.plan(reboot(&["cp2"])).await.unwrap().turns[0].steps();
+        assert!(reboot_steps.iter().all(|step| !step.op.to_string().contains(RESTART)));
+        cluster.install("cp3");
+        cluster.apply(&config(&["cp0", "cp1", "cp3"])).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn reboot_stops_at_a_node_that_comes_back_without_a_pod_network() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.simulation.objects(|api| api.firewalled_at_boot.insert("cp2".to_owned()));
+    // The second run must not take the fault for an old one.
+    for _ in 0..2 {
+        let parts = ["Pods on cp2 have no network", "stays cordoned"];
+        assert_fails(cluster.roll(reboot(&["cp2"])).await, &parts);
+        assert_eq!(cluster.cordoned(), ["cp2"]);
+    }
+    cluster.simulation.objects(|api| api.firewalled_at_boot.clear());
+    cluster.roll(reboot(&["cp2"])).await.unwrap();
+    assert_eq!(cluster.cordoned(), NONE);
+    assert_eq!(cluster.host("cp2").world().reboots, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn first_apply_names_the_node_at_fault_and_a_kubelet_out_of_reach() {
+    let hcl = config(&["cp0", "cp1", "cp2"]);
+    let cluster = Cluster::empty();
+    cluster.simulation.objects(|api| {
+        api.dns_nodes = vec!["cp0".into(), "cp1".into()];
+        api.firewalled.insert("cp2".to_owned());
+    });
+    assert_fails(cluster.apply(&hcl).await, &["pod network is broken on cp2:", "UDP port 8472"]);
+
+    cluster.simulation.objects(|api| api.firewalled.clear());
+    cluster.answer("cp2/proxy", 503, &json!({ "message": "no route to host" }));
+    assert_fails(cluster.apply(&hcl).await, &["kubelet on cp2", "no route to host", "10250"]);
+
+    // An approver can only be installed afterward.
+    let request = json!({
+        "metadata": { "name": "csr-1", "creationTimestamp": "2027-01-01T00:00:00Z" },
+        "spec": { "username": "system:node:cp2" },
+    });
+    cluster.answer("certificatesigningrequests", 200, &json!({ "items": [request] }));
+    cluster.apply(&hcl).await.unwrap();
 }

@@ -34,7 +34,7 @@ pub(crate) use self::forecast::Outlook;
 pub(crate) use self::pin::LocalVolume;
 pub(crate) use self::pods::{Pods, first_few};
 pub use self::server::ApiServer;
-pub(crate) use self::server::evict;
+pub(crate) use self::server::{AsKubelet, evict};
 
 /// How long a drain waits for the next eviction, unless the node has its own `drain_timeout`.
 pub(crate) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(300);

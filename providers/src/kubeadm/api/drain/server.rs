@@ -5,9 +5,10 @@ use quorate_engine::world::{Reply, WorldError};
 use quorate_transport::services::Caller;
 use serde_json::{Value as Json, json};
 
-use crate::kubeadm::api::client::{Client, get_own};
+use crate::kubeadm::api::client::{self, ApiRoute, Client, get_own};
 use crate::kubeadm::api::paging;
 use crate::kubeadm::api::response::{object_in, response_body, why_unusable};
+use crate::kubeadm::spec::paths::KUBELET_CONF;
 
 /// Sends requests to an API server.
 pub trait ApiServer: Sync {
@@ -40,6 +41,31 @@ impl ApiServer for Caller {
 async fn send(caller: &Caller, method: Method, path: &str, object: &Json) -> Result<Reply, String> {
     let client = Client::of(caller).await.map_err(|error| error.detail)??;
     client.send(path, (method, object.to_string())).await.map_err(|error| error.detail)
+}
+
+/// The API as the kubelet of the caller's host reaches it.
+pub(crate) struct AsKubelet<'c>(pub &'c Caller);
+
+impl AsKubelet<'_> {
+    async fn send(&self, method: Method, path: &str, object: &Json) -> Result<Reply, String> {
+        let reply = client::send_with(self.0, KUBELET_CONF, path, (method, object.to_string()));
+        reply.await.map_err(|error| error.detail)
+    }
+}
+
+impl ApiServer for AsKubelet<'_> {
+    async fn get(&self, path: String) -> Result<Reply, WorldError> {
+        let route = ApiRoute::Kubeconfig(KUBELET_CONF.to_owned());
+        self.0.answer(&client::get(&self.0.host, route, &path).query).await
+    }
+
+    async fn put(&self, path: &str, object: &Json) -> Result<Reply, String> {
+        self.send(Method::PUT, path, object).await
+    }
+
+    async fn post(&self, path: &str, object: &Json) -> Result<Reply, String> {
+        self.send(Method::POST, path, object).await
+    }
 }
 
 /// Reads an object. Returns `None` if it does not exist.

@@ -12,9 +12,10 @@ use quorate_engine::world::{Host, Op, Reply, Step};
 use super::JoinWait;
 use crate::kubeadm::api::add_ons::{AddOns, Coverage, DaemonSet};
 use crate::kubeadm::api::drain::decode;
-use crate::kubeadm::api::network::{Crossing, NetworkQuery, RestartFlannel};
+use crate::kubeadm::api::network::{NetworkQuery, RestartFlannel};
 use crate::kubeadm::api::request;
 use crate::kubeadm::spec::node_host::NodeHost;
+use crate::kubeadm::turn::pod_network::why_cut_off;
 
 const LIMIT: Duration = Duration::from_secs(180);
 
@@ -47,11 +48,7 @@ pub(crate) fn status(name: &str, replies: &[Reply]) -> WaitStatus {
     if !has_flannel || add_ons.is_dns_isolated {
         return WaitStatus::Met;
     }
-    let why = match decode(replies.get(1)) {
-        Ok(Crossing::Works | Crossing::NoTarget | Crossing::NoNode) => return WaitStatus::Met,
-        Ok(Crossing::Fails(other)) => format!("it cannot connect to CoreDNS on {other}"),
-        Err(why) => format!("it was not tested: {why}"),
-    };
+    let Some(why) = why_cut_off(replies.get(1)) else { return WaitStatus::Met };
     let help = format!(
         "{name} is registered again. See the logs of its pod in the namespace kube-flannel, and \
          docs/add-ons.md#check-that-pods-work."

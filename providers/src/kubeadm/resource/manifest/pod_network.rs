@@ -13,10 +13,14 @@ use quorate_engine::world::{Ask, Host, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
 
 use crate::kube_formats::manifest::Object;
+use crate::kubeadm::api::add_ons::DaemonSet;
+use crate::kubeadm::api::crossing::Crossing;
 use crate::kubeadm::api::drain::decode;
-use crate::kubeadm::api::network::{Crossing, Network, NetworkPod, NetworkQuery, SpreadDns};
+use crate::kubeadm::api::kubelets::UnreachableKubelet;
+use crate::kubeadm::api::network::{Network, NetworkPod, NetworkQuery, SpreadDns};
 use crate::kubeadm::api::request;
-use crate::kubeadm::spec::pod_network::{Tunnel, has_kube_router};
+use crate::kubeadm::observe::pod_traffic::{self, NodeTrial};
+use crate::kubeadm::spec::pod_network::Tunnel;
 
 /// Each node first pulls the images of the CNI.
 const START_LIMIT: Duration = Duration::from_secs(300);
@@ -33,12 +37,15 @@ pub(crate) struct NetworkWait {
 #[derive(Serialize, Deserialize)]
 enum Stage {
     NodesAreReady,
-    /// So is kube-router, without which a network policy would be accepted and not enforced.
-    DnsIsReady,
+    /// CoreDNS is ready, and so are the pods of these DaemonSets. Without kube-router, for one, a
+    /// network policy would be accepted and not enforced.
+    PodsAreReady(Vec<DaemonSet>),
     /// The first reply is followed by a [`Crossing`] for each node.
     TrafficCrosses {
         flannel_port: Option<u16>,
     },
+    /// The second reply has the [`UnreachableKubelet`] values.
+    KubeletsAnswer,
 }
 
 /// Returns the steps for a cluster with these `nodes`, whose CNI has these `objects`.
@@ -58,19 +65,27 @@ pub(super) fn steps(via: &Host, nodes: &BTreeMap<String, Host>, objects: &[Objec
     let cross =
         |(name, host): (&String, _)| request::ask(host, &NetworkQuery::CrossFrom(name.clone()));
     let flannel_port = Tunnel::of(objects).map(|tunnel| tunnel.port);
-    let pods_are_ready = if has_kube_router(objects) {
-        "CoreDNS and kube-router are ready"
-    } else {
-        "CoreDNS is ready"
-    };
+    let daemon_sets = [DaemonSet::all_in(objects), vec![DaemonSet::kube_proxy()]].concat();
+    let kubelets = request::ask(via, &NetworkQuery::Kubelets(nodes.keys().cloned().collect()));
     vec![
         wait(Stage::NodesAreReady, "all nodes are ready", Vec::new(), START_LIMIT),
         Step::on(via, request::call(&SpreadDns {}, spread)),
-        wait(Stage::DnsIsReady, pods_are_ready, Vec::new(), START_LIMIT),
+        wait(
+            Stage::PodsAreReady(daemon_sets),
+            "CoreDNS, kube-proxy and the pod network are ready",
+            Vec::new(),
+            START_LIMIT,
+        ),
         wait(
             Stage::TrafficCrosses { flannel_port },
             "each node reaches a pod on another node",
             nodes.iter().map(cross).collect(),
+            TRAFFIC_LIMIT,
+        ),
+        wait(
+            Stage::KubeletsAnswer,
+            "`kubectl logs` reaches each kubelet",
+            vec![kubelets],
             TRAFFIC_LIMIT,
         ),
     ]
@@ -82,12 +97,13 @@ pub(crate) fn status(wait: &NetworkWait, replies: &[Reply]) -> WaitStatus {
         Ok(network) => network,
         Err(why) => return WaitStatus::Pending(format!("the API does not answer: {why}")),
     };
-    let status = match wait.stage {
+    let status = match &wait.stage {
         Stage::NodesAreReady => wait.of_nodes(&network),
-        Stage::DnsIsReady => wait.of_dns(&network),
+        Stage::PodsAreReady(daemon_sets) => wait.of_pods(&network, daemon_sets),
         Stage::TrafficCrosses { flannel_port } => {
-            wait.of_traffic(&network, &replies[1..], flannel_port)
+            wait.of_traffic(&network, &replies[1..], *flannel_port)
         }
+        Stage::KubeletsAnswer => of_kubelets(replies.get(1)),
     };
     if status == WaitStatus::Met {
         return status;
@@ -120,8 +136,11 @@ impl NetworkWait {
         }
     }
 
-    fn of_dns(&self, network: &Network) -> WaitStatus {
-        let mut awaited = self.pods(network).filter(|pod| pod.is_dns || pod.enforces_policies);
+    fn of_pods(&self, network: &Network, daemon_sets: &[DaemonSet]) -> WaitStatus {
+        let is_awaited = |pod: &&NetworkPod| {
+            pod.is_dns || daemon_sets.iter().any(|daemon_set| daemon_set.owns(pod))
+        };
+        let mut awaited = self.pods(network).filter(is_awaited);
         match awaited.find(|pod| !pod.is_ready) {
             Some(pod) => pending(pod, "is not ready"),
             None => WaitStatus::Met,
@@ -134,24 +153,24 @@ impl NetworkWait {
         crossings: &[Reply],
         flannel_port: Option<u16>,
     ) -> WaitStatus {
-        let mut failures = Vec::new();
+        let mut trials = Vec::new();
         for (name, reply) in self.nodes.iter().zip(crossings) {
             let has_target =
                 self.pods(network).any(|pod| pod.is_dns && pod.node.as_ref() != Some(name));
-            match decode(Some(reply)) {
-                Ok(Crossing::Works | Crossing::NoNode) => {}
-                Ok(Crossing::NoTarget) if !has_target => {}
-                Ok(Crossing::NoTarget) => {
+            match decode::<Option<Crossing>>(Some(reply)) {
+                // Its join has failed.
+                Ok(None) => {}
+                Ok(Some(crossing)) if crossing.is_empty() && has_target => {
                     return WaitStatus::Pending("the Service kube-dns lacks a pod".to_owned());
                 }
-                Ok(Crossing::Fails(other)) => failures.push(format!("from {name} to {other}")),
+                Ok(Some(mut crossing)) => {
+                    crossing.missed.retain(|other| self.nodes.contains(other));
+                    trials.push(NodeTrial::of(name, crossing));
+                }
                 Err(why) => return WaitStatus::Pending(format!("{name} was not tested: {why}")),
             }
         }
-        if failures.is_empty() {
-            return WaitStatus::Met;
-        }
-        let why = format!("no connection to CoreDNS works {}", failures.join(", or "));
+        let Some(why) = why_broken(&trials) else { return WaitStatus::Met };
         let advice = match flannel_port {
             Some(port) => format!(
                 "Flannel needs UDP port {port} between all nodes. Open it to them, and to nobody \
@@ -171,6 +190,39 @@ impl NetworkWait {
         let why = format!("{} cannot start: {failure}", described(pod));
         Some(advised(WaitStatus::Failing(why), &pod.how_to_inspect()))
     }
+}
+
+/// Names the nodes that are at fault, as `status` does, and the connections that have failed.
+fn why_broken(trials: &[NodeTrial]) -> Option<String> {
+    let broken = pod_traffic::broken_nodes(trials).into_iter().map(|node| node.name);
+    let broken: Vec<String> = broken.collect();
+    if broken.is_empty() {
+        return None;
+    }
+    let mut failures = Vec::new();
+    for NodeTrial { name, crossing, .. } in trials {
+        failures.extend(crossing.missed.iter().map(|other| format!("from {name} to {other}")));
+    }
+    Some(format!(
+        "the pod network is broken on {}: no connection to CoreDNS works {}",
+        broken.join(", "),
+        failures.join(", or ")
+    ))
+}
+
+fn of_kubelets(reply: Option<&Reply>) -> WaitStatus {
+    let unreachable: Vec<UnreachableKubelet> = match decode(reply) {
+        Ok(unreachable) => unreachable,
+        Err(why) => return WaitStatus::Pending(format!("the API does not answer: {why}")),
+    };
+    // The plan has warned of the missing approver, which can only be installed after this step.
+    let Some(kubelet) = unreachable.iter().find(|kubelet| kubelet.pending_request.is_none()) else {
+        return WaitStatus::Met;
+    };
+    let why = format!("the API server cannot use the kubelet on {}: {}", kubelet.node, kubelet.why);
+    let advice = "The control plane nodes must reach TCP port 10250 of every node, and trust its \
+                  certificate: see docs/add-ons.md#the-kubelets-certificates.";
+    advised(WaitStatus::Pending(why), advice)
 }
 
 fn pending(pod: &NetworkPod, state: &str) -> WaitStatus {
