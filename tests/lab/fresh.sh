@@ -8,6 +8,7 @@ registry() { # VERSION...
   [ ! -e "$home" ] || die "$LAB already has a registry"
   list=$("$HERE/downloads" images "$@")
   mapfile -t archives <<< "$list"
+  if [ -n "${LAB_IMAGES:-}" ]; then archives+=("$LAB_IMAGES"/*.tar); fi
   layers=$("$HERE/downloads" layers "$@")
   with_layers unpack "$layers" > "$DIR/seed"
   mkdir "$home"

@@ -116,6 +116,27 @@ has_go() {
 # information would only be stripped again.
 go_build() { CGO_ENABLED=0 go build -mod=mod -trimpath -buildvcs=false -gcflags=all=-dwarf=false "$@"; }
 
+# Starts a module in the current directory that can build the packages of a Kubernetes release.
+# k8s.io/kubernetes finds its staging modules through `replace` directives, which Go ignores in a
+# dependency. Each of them is also released on its own, as v0.MINOR.PATCH.
+require_kubernetes() { # VERSION
+  local module
+  go mod init build
+  go mod download "k8s.io/kubernetes@v$1"
+  sed -n 's|^\s*\(k8s.io/[a-z-]*\) => ./staging/.*|\1|p' \
+    "$(go env GOMODCACHE)/cache/download/k8s.io/kubernetes/@v/v$1.mod" |
+    while read -r module; do go mod edit -replace "$module=$module@v0.${1#1.}"; done
+  go mod edit -require "k8s.io/kubernetes@v$1"
+}
+
+# Prints the linker's flags that tell a program of Kubernetes its version.
+version_stamp() { # VERSION
+  local package
+  for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
+    printf ' -X %s' "$package".{gitVersion="v$1",gitMajor=1,gitMinor="$(minor "$1")",gitTreeState=clean}
+  done
+}
+
 minor() { echo "$1" | cut -d. -f2; }
 
 # True for a Kubernetes release that conda-forge lacks. The lab builds it, and runs it on containerd 2.
