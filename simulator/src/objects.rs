@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::world::Connection;
+use quorate_engine::world::{Connection, Query};
 use quorate_providers::kubeadm::api::bindings::{Binding, PREFIX, SetBinding};
 use quorate_providers::kubeadm::api::network::{Network, NetworkNode, NetworkPod};
 use quorate_providers::kubeadm::api::objects::ApplyObject;
@@ -46,6 +46,8 @@ pub struct Objects {
     pub firewalled: BTreeSet<String>,
     /// The hosts that have such a firewall once they have rebooted.
     pub firewalled_at_boot: BTreeSet<String>,
+    /// The hosts on which only every other attempt to reach a pod succeeds.
+    pub intermittent: BTreeSet<String>,
 }
 
 impl Simulation {
@@ -131,7 +133,9 @@ impl Objects {
         let mut pods = self.dns_nodes.iter().enumerate();
         let is_target_cut_off = pods
             .any(|(number, node)| dns_address(number) == address && self.cut_off.contains(node));
+        let attempts = world.queries.iter().filter(|it| matches!(it, Query::Connections { .. }));
         let has_firewall = self.is_overlay_blocked
+            || (self.intermittent.contains(host) && attempts.count().is_multiple_of(2))
             || self.firewalled.contains(host)
             || (self.firewalled_at_boot.contains(host) && world.reboots > 0);
         if has_firewall || is_target_cut_off || self.cut_off.contains(host) {

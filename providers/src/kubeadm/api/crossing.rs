@@ -72,6 +72,17 @@ impl Targets {
         }
         crossing
     }
+
+    /// Connects from the caller's host, which is this `node`.
+    async fn connect(&self, caller: &Caller, node: &str) -> Result<Crossing, String> {
+        let Some(query) = self.query(node) else { return Ok(Crossing::default()) };
+        let mut replies =
+            caller.batcher.clone().ask(vec![query]).await.map_err(|error| error.detail)?;
+        match replies.pop().and_then(Result::ok).map(|reply| self.crossing(node, &reply)) {
+            Some(crossing) if !crossing.is_empty() => Ok(crossing),
+            _ => Err("it cannot try a connection, which needs bash".to_owned()),
+        }
+    }
 }
 
 /// What one node has found. An attempt whose result is unknown is in neither list.
@@ -105,13 +116,13 @@ impl Crossing {
             Reply::Http { status: 404, .. } => Targets::default(),
             reply => Targets::in_endpoints(&object_in(&reply).ok_or_else(|| why_unusable(&reply))?),
         };
-        let Some(query) = targets.query(name) else { return Ok(Some(Crossing::default())) };
-        let mut replies =
-            caller.batcher.clone().ask(vec![query]).await.map_err(|error| error.detail)?;
-        match replies.pop().and_then(Result::ok).map(|reply| targets.crossing(name, &reply)) {
-            Some(crossing) if !crossing.is_empty() => Ok(Some(crossing)),
-            _ => Err("it cannot try a connection, which needs bash".to_owned()),
+        let first = targets.connect(caller, name).await?;
+        if first.reached.is_empty() {
+            return Ok(Some(first));
         }
+        // An attempt that has begun before the node had its routes keeps the host's own address, so
+        // its reply does not come through the tunnel, and passes a firewall that blocks that.
+        targets.connect(caller, name).await.map(Some)
     }
 }
 

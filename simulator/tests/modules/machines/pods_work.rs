@@ -256,6 +256,14 @@ async fn successor_without_a_pod_network_gets_no_pods_and_does_not_join_twice() 
 }
 
 #[tokio::test(start_paused = true)]
+async fn single_connection_does_not_prove_the_network_of_a_new_node() {
+    let cluster = Cluster::with_add_ons().await;
+    cluster.install("cp3");
+    cluster.simulation.objects(|api| api.intermittent.insert("cp3".to_owned()));
+    assert_fails(cluster.apply(&config(&["cp0", "cp1", "cp3"])).await, &["Pods on cp3"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn lost_member_is_replaced_although_its_successor_has_no_pod_network() {
     let cluster = Cluster::with_add_ons().await;
     cluster.power_off("cp2");
