@@ -192,6 +192,34 @@ fn deleted_node_gets_its_pod_network_back(cluster: &mut SharedCluster) {
     nodes_take_traffic_and_keep_a_share(cluster);
 }
 
+fn reboot_restarts_the_network_of_a_node_that_is_cut_off(cluster: &mut SharedCluster) {
+    // This firewall lasts until Flannel has a new pod.
+    lab::on(
+        "h3",
+        r#"cat > /root/cut-off <<'END'
+pods() { ls -d /var/log/pods/kube-flannel_*; }
+before=$(pods)
+nft 'add table inet fault
+     add chain inet fault input { type filter hook input priority 0; }
+     add rule inet fault input udp dport 8472 drop'
+while [ "$(pods)" = "$before" ]; do sleep 1; done
+nft delete table inet fault
+END
+printf '%s\n' [Service] 'ExecStart=/bin/sh /root/cut-off' [Install] WantedBy=multi-user.target \
+  > /etc/systemd/system/cut-off.service
+systemctl enable cut-off"#,
+    );
+    let flannel_pod =
+        || judge::kubectl("-n kube-flannel get pods -o name --field-selector spec.nodeName=cp2");
+    let before = flannel_pod();
+    let output = cluster.reader.run("QUORATE_TIMEOUT_SCALE=1 quorate reboot -auto-approve cp2");
+    println!("{output}");
+    assert_contains(&output, "it cannot connect to CoreDNS");
+    assert_ne!(flannel_pod(), before);
+    lab::on("h3", "systemctl disable cut-off");
+    until_pods_work(cluster);
+}
+
 /// Waits until metrics-server has verified and read the kubelet of every node.
 fn until_all_nodes_have_metrics() {
     until("kubectl top shows every node", || {
@@ -309,6 +337,7 @@ fn cluster_is_ready_for_pods_and_status_says_when_it_is_not() {
             ("pod network", status_names_a_node_without_a_pod_network),
             ("dns", status_names_a_missing_dns),
             ("deleted node", deleted_node_gets_its_pod_network_back),
+            ("reboot", reboot_restarts_the_network_of_a_node_that_is_cut_off),
             ("drop-in", broken_drop_in_is_rolled_back_on_the_first_node),
         ],
     );
