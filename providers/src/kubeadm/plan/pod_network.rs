@@ -69,9 +69,12 @@ impl NodePlanner<'_> {
     pub(super) fn check_pod_network(&mut self, object: &ObjectChange<'_>) {
         let Some((job, planned)) = object.apply else { return };
         let Some(rollout) = self.cluster_of(object) else { return };
-        let mut joining = rollout.joining.iter();
-        let Some(node) = joining.find(|node| is_on(&planned.after, &node.host)) else { return };
         let Nodes { nodes, pod_network, .. } = &rollout.cluster;
+        // An earlier run may have stopped at this check, and a drain must not get past it now.
+        let is_repeated = object.is_unfinished && !rollout.leaving.is_empty();
+        let joined_earlier = if is_repeated { nodes.as_slice() } else { &[] };
+        let mut candidates = rollout.joining.iter().chain(joined_earlier);
+        let Some(node) = candidates.find(|node| is_on(&planned.after, &node.host)) else { return };
         if self.plan.is_part_of_restore || nodes.is_empty() || pod_network.is_empty() {
             return;
         }

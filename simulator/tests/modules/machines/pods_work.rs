@@ -244,9 +244,11 @@ async fn successor_without_a_pod_network_gets_no_pods_and_does_not_join_twice() 
     cluster.simulation.objects(|api| api.firewalled.insert("cp3".to_owned()));
     let replaced = config(&["cp0", "cp1", "cp3"]);
     let parts = ["cannot connect to CoreDNS on cp0 or cp1", "Pods on cp3 have no network"];
-    assert_fails(cluster.apply(&replaced).await, &parts);
-    assert_eq!(cluster.cordoned(), NONE);
-    assert_eq!(cluster.simulation.api_servers().get("cp2"), Some(&true));
+    for _ in 0..2 {
+        assert_fails(cluster.apply(&replaced).await, &parts);
+        assert_eq!(cluster.cordoned(), NONE);
+        assert_eq!(cluster.simulation.api_servers().get("cp2"), Some(&true));
+    }
 
     cluster.simulation.objects(|api| api.firewalled.clear());
     let steps = cluster.bench.plan(&replaced).await.steps.concat();
