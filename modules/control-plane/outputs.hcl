@@ -1,6 +1,6 @@
 output "ca_certificate_pem" {
   value       = kubeadm_cluster.this.ca_certificate_pem
-  description = "The Kubernetes cluster's CA certificate."
+  description = "The Kubernetes cluster's CA certificate, or both during a rotation."
 }
 
 # A private registry may have only the tag that kubeadm lists (`PauseVersion` in its constants).

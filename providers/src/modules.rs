@@ -40,6 +40,7 @@ pub fn builtin_modules() -> BTreeMap<&'static str, ModuleFiles> {
         module!(
             "control-plane",
             "api_proxy.hcl",
+            "key_rotation.hcl",
             "kube_proxy.hcl",
             "main.hcl",
             "manifests.hcl",

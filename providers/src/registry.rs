@@ -10,8 +10,8 @@ use crate::downloads::{Product, ReleaseData};
 use crate::etcd::spec::lint;
 use crate::etcd::{EtcdCluster, EtcdService, EtcdStaticPod, revocations, safeguards};
 use crate::kubeadm::{
-    KubeProxy, KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode, KubernetesManifest,
-    KubernetesUser, RollingMachines,
+    KubeProxy, KubeadmCluster, KubeadmExternalEtcd, KubeadmJoin, KubeadmNode,
+    KubernetesKeyRotation, KubernetesManifest, KubernetesUser, RollingMachines,
 };
 use crate::kubelet::KubeletDropin;
 use crate::pki::{PkiCa, PkiCertificate, PkiCrl};
@@ -48,6 +48,7 @@ pub fn resource_types() -> Registry {
         .resource(Arc::new(KubeadmNode))
         .resource(Arc::new(KubeProxy))
         .resource(Arc::new(KubernetesManifest))
+        .resource(Arc::new(KubernetesKeyRotation))
         .resource(Arc::new(KubernetesUser))
         .machines(Arc::new(RollingMachines))
         .conditions(waits::CONDITIONS)

@@ -14,6 +14,7 @@ use crate::etcd;
 use crate::etcd::plan::data_mount;
 use crate::host::{incarnation, kernel, package, unit};
 use crate::kubeadm::api::drain;
+use crate::kubeadm::api::trust::add_ons;
 use crate::kubeadm::commands::node;
 use crate::kubeadm::observe::health::gate;
 use crate::kubeadm::observe::{in_effect, startup};
@@ -82,6 +83,7 @@ waits! {
         Setup(node::SetupWait),
 
         // The add-ons.
+        AddOns(add_ons::AddOnsRestarted),
         KubeProxy(ProxyWorks),
 
         // The turn of a running node.
@@ -123,6 +125,7 @@ pub(crate) fn status(after: &Value, step: &Step, replies: &[Reply]) -> WaitStatu
         Wait::PodNetwork(wait) => pod_network::status(&wait, replies),
         Wait::Setup(wait) => node::status(wait, replies),
 
+        Wait::AddOns(add_ons::AddOnsRestarted) => add_ons::status(replies),
         Wait::KubeProxy(wait) => wait.status(replies),
 
         Wait::Drain(wait) => drain::status(&wait, replies),

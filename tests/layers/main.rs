@@ -40,7 +40,8 @@ fn kubernetes_modules_import_only_lower_layers() {
 
 #[test]
 fn kubernetes_resources_import_only_lower_layers() {
-    let layers = "readiness external_etcd cluster join node_config manifest kube_proxy user";
+    let layers =
+        "readiness external_etcd cluster join node_config manifest kube_proxy user key_rotation";
     assert_layers("providers", &["kubeadm", "resource"], layers);
 }
 

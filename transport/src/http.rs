@@ -39,6 +39,8 @@ pub struct Endpoint {
     pub port: u16,
     /// The rest of the URL: a path that begins with a slash.
     pub path: String,
+    /// The bearer token that each request presents.
+    pub token: Option<String>,
 }
 
 impl Endpoint {
@@ -53,7 +55,7 @@ impl Endpoint {
         let host = uri.host()?.trim_start_matches('[').trim_end_matches(']').to_owned();
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         let path = uri.path_and_query().map_or("/", |path| path.as_str()).to_owned();
-        Some(Endpoint { tls, host, port, path })
+        Some(Endpoint { tls, host, port, path, token: None })
     }
 
     fn body_limit(&self) -> usize {
@@ -142,7 +144,11 @@ impl Connection {
         } else {
             "application/json"
         };
-        let request = hyper::Request::builder()
+        let mut request = hyper::Request::builder();
+        if let Some(token) = &self.endpoint.token {
+            request = request.header("authorization", format!("Bearer {token}"));
+        }
+        let request = request
             .method(method)
             .uri(&self.endpoint.path)
             .header("host", self.endpoint.authority())

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use rustls::client::WantsClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{ClientConfig, ConfigBuilder, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use zeroize::Zeroize as _;
 
 use super::services::Files;
@@ -53,15 +54,25 @@ fn certificates(pem: &[u8], path: &str) -> Result<Vec<CertificateDer<'static>>, 
 /// Builds a client that has no credentials and accepts any server, as the kubelet's probes do. The
 /// servers that it probes sign their own certificates. Never send anything secret with it.
 pub fn anonymous() -> Result<Arc<ClientConfig>, String> {
+    Ok(Arc::new(accepting_any_server()?.with_no_client_auth()))
+}
+
+/// Like [`anonymous`], but presents a certificate, to find out whether a server rejects it.
+pub fn presenting(certificate: &str, key: &str) -> Result<Arc<ClientConfig>, String> {
+    let chain = certificates(certificate.as_bytes(), "the test's PEM text")?;
+    let key = PrivateKeyDer::from_pem_slice(key.as_bytes()).map_err(|error| error.to_string())?;
+    let config = accepting_any_server()?.with_client_auth_cert(chain, key);
+    config.map(Arc::new).map_err(|error| error.to_string())
+}
+
+fn accepting_any_server() -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, String> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let schemes = provider.signature_verification_algorithms.supported_schemes();
-    let config = ClientConfig::builder_with_provider(provider)
+    Ok(ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| error.to_string())?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(AnyServer { schemes }))
-        .with_no_client_auth();
-    Ok(Arc::new(config))
+        .with_custom_certificate_verifier(Arc::new(AnyServer { schemes })))
 }
 
 #[derive(Debug)]

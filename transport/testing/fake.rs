@@ -826,6 +826,7 @@ impl Machine for Fake {
             "Nodes",
             "Objects",
             "Startup",
+            "Trust",
         ];
         if let Query::Api { request } = query
             && combining.iter().any(|call| request["api_server"].get(call).is_some())

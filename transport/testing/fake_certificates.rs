@@ -38,19 +38,26 @@ impl World {
         );
     }
 
-    /// Writes a new cluster CA that is valid at any time, unless the host has one.
+    /// Writes the keys of a new cluster, unless the host has them. The CAs are valid at any time.
     pub fn put_kubernetes_ca(&mut self) {
-        const PATHS: [&str; 2] = ["/etc/kubernetes/pki/ca.crt", "/etc/kubernetes/pki/ca.key"];
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut params = rcgen::CertificateParams::default();
-        params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
-        let certificate = params.self_signed(&key).unwrap().pem();
-        for (path, text) in PATHS.into_iter().zip([certificate, key.serialize_pem()]) {
-            let root = || "root".to_owned();
-            let content = self.text(path).unwrap_or(&text).into();
-            self.put(path, FakeFile { mode: 0o600, owner: root(), group: root(), content });
+        for name in ["ca", "front-proxy-ca"] {
+            let key = rcgen::KeyPair::generate().unwrap();
+            let mut params = rcgen::CertificateParams::default();
+            params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+            params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
+            self.put_missing_key(&format!("{name}.crt"), &params.self_signed(&key).unwrap().pem());
+            self.put_missing_key(&format!("{name}.key"), &key.serialize_pem());
         }
+        let key = rcgen::KeyPair::generate().unwrap();
+        self.put_missing_key("sa.pub", &key.public_key_pem());
+        self.put_missing_key("sa.key", &key.serialize_pem());
+    }
+
+    fn put_missing_key(&mut self, name: &str, text: &str) {
+        let path = format!("/etc/kubernetes/pki/{name}");
+        let root = || "root".to_owned();
+        let content = self.text(&path).unwrap_or(text).into();
+        self.put(&path, FakeFile { mode: 0o600, owner: root(), group: root(), content });
     }
 
     /// Answers `Query::Certificates`.

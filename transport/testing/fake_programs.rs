@@ -94,7 +94,9 @@ impl World {
                 self.copy(&format!("{backup}/file"), path);
                 self.touched(path);
             }
-            ["cp", "--preserve", .., from, to] => drop(self.copy(from, to)),
+            ["cp", "--preserve", .., from, to] | ["ln", "-sfn", from, to] => {
+                drop(self.copy(from, to))
+            }
             ["mv", from, to] => {
                 self.copy(from, to);
                 self.files.remove(*from);

@@ -144,7 +144,7 @@ impl<S: Fn(&[Reply]) -> WaitStatus, R: Fn(Progress<'_>)> Wait<'_, S, R> {
             }
             (Err(_), Some(retry)) => vec![&retry.undo],
         };
-        for op in calls {
+        for op in calls.into_iter().flatten() {
             if let Some(error) = self.call(op).await {
                 (self.report)(Progress::Failing(error.detail));
             }

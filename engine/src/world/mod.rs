@@ -784,9 +784,9 @@ pub struct Retry {
     /// The [`Op::Call`] that runs on the step's host before each poll.
     pub call: Op,
     /// The [`Op::Call`] that runs before `undo` if the wait times out.
-    pub at_limit: Op,
+    pub at_limit: Option<Op>,
     /// The [`Op::Call`] that runs if the wait fails or is interrupted.
-    pub undo: Op,
+    pub undo: Option<Op>,
 }
 
 /// The actions on a unit.
@@ -879,10 +879,9 @@ impl fmt::Display for Op {
             Op::Await { what, limit, retry: Some(retry), .. } => {
                 let Retry { call, undo, .. } = &**retry;
                 let limit = limit.as_secs();
-                write!(
-                    f,
-                    "{call} until {what} (at most {limit} s without progress, or else {undo})"
-                )
+                let or_else = undo.as_ref().map(|undo| format!(", or else {undo}"));
+                let or_else = or_else.unwrap_or_default();
+                write!(f, "{call} until {what} (at most {limit} s without progress{or_else})")
             }
             Op::Await { what, limit, progress, .. } => {
                 let idle = if progress.is_empty() { "" } else { " without progress" };

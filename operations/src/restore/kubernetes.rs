@@ -8,12 +8,13 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::scope::Target;
 use quorate_engine::value::Value;
 use quorate_engine::world::Step;
+use quorate_providers::etcd_api::Endpoints;
 use quorate_providers::kubeadm::CLUSTER;
-use quorate_providers::kubeadm::recovery::ObservedControlPlane;
+use quorate_providers::kubeadm::recovery::{self, ObservedControlPlane};
 use quorate_providers::kubeadm::resource::cluster::is_managed;
 
 use super::preparation::Preparation;
-use super::{ClusterToRestore, Operator, Restoring};
+use super::{ClusterToRestore, KnownMember, Operator, Restoring};
 use crate::backup::snapshot_file::Snapshot;
 
 /// Adds the way around an error of a control plane.
@@ -67,17 +68,33 @@ impl<O: Operator> Restoring<'_, O> {
         targets
     }
 
+    /// Returns the steps that remove the CAs of their time from the data of a restored `member`.
+    pub(super) fn forget_restored_cas(&self, member: &KnownMember) -> Vec<Step> {
+        let endpoints = Endpoints {
+            host: member.host.clone(),
+            credentials: member.credentials.clone(),
+            urls: [member.client_url.clone()].into(),
+        };
+        let recorded = self.cluster.control_planes.keys().map(|addr| self.recorded(addr));
+        let changes = recorded.filter_map(|object| recovery::forget_restored_cas(&object));
+        changes.map(|change| endpoints.step(change)).collect()
+    }
+
+    /// Returns the object in the state of a configured control plane, or null.
+    fn recorded(&self, addr: &InstanceAddr) -> Value {
+        let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
+        let stored = self.state.state().objects.get(addr);
+        let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
+        recorded.unwrap_or(Value::NULL)
+    }
+
     /// Queries the nodes of a `configured` control plane.
     pub(super) async fn read_control_plane(
         &self,
         addr: &InstanceAddr,
         configured: &Value,
     ) -> ObservedControlPlane {
-        let addr = self.cluster.moved_from.get(addr).unwrap_or(addr);
-        let stored = self.state.state().objects.get(addr);
-        let recorded = stored.and_then(|stored| stored.value(addr, &self.run.inputs.registry));
-        let recorded = recorded.unwrap_or(Value::NULL);
-        ObservedControlPlane::read(&*self.run.world, configured, recorded).await
+        ObservedControlPlane::read(&*self.run.world, configured, self.recorded(addr)).await
     }
 
     /// Fails if a control plane would lack a key for the data of `snapshot`, so that Kubernetes

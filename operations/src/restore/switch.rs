@@ -33,6 +33,7 @@ impl<O: Operator> Restoring<'_, O> {
                 steps.extend(object.change.steps().into_iter().cloned());
             }
         }
+        steps.extend(self.forget_restored_cas(member));
         steps.extend(found.api_servers.iter().flat_map(ApiServer::start));
         steps.extend(others(member, found).flat_map(set_data_aside));
         steps
@@ -75,6 +76,10 @@ impl<O: Operator> Restoring<'_, O> {
         self.apply_completely(start).await?;
         let restored = record.restored();
         let ids = self.check_restored(member, &restored).await?;
+        let forget_cas = self.forget_restored_cas(member);
+        if !forget_cas.is_empty() {
+            self.on_all_hosts(forget_cas).await?;
+        }
         // All API servers start now, even those that use only other members. Waiting for the joins
         // would leave work that `apply` cannot finish.
         self.start_servers().await?;

@@ -46,6 +46,14 @@ impl ServiceApi for EtcdClient {
         match &change {
             Change::CompareData(task) => return session.compare(task, &endpoints).await,
             Change::CheckV2Store(task) => return session.check_v2_store(task).await,
+            Change::DeleteKeys { prefix, endings, .. } => {
+                let deleted =
+                    session.delete_keys(&Vec::from_iter(endpoints), prefix, endings).await;
+                let help = || help!("To resume, run: {}", Quorate::Restore);
+                return deleted
+                    .map(|()| Reply::Done)
+                    .map_err(|why| refused(caller, &change, &why, help()));
+            }
             _ => {}
         }
         let started = Instant::now();

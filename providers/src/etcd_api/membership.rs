@@ -110,6 +110,15 @@ pub enum Change {
     /// database, so a restored cluster inherits those of the snapshot, with the old member IDs.
     /// They no longer apply: those members are gone, and all restored members have the same data.
     DisarmInheritedAlarms,
+    /// Deletes objects of Kubernetes while no API server runs.
+    DeleteKeys {
+        /// What they are, for the plan.
+        what: String,
+        /// The start of all the keys.
+        prefix: String,
+        /// The ends, of which a key must have one.
+        endings: Vec<String>,
+    },
 }
 
 /// A [`Change`] and the endpoints to send it to. The payload of [`Op::Call`].
@@ -190,6 +199,7 @@ impl fmt::Display for Change {
             Change::CheckV2Store(task) => write!(f, "check that {} has no v2 keys", task.member),
             Change::Compact => f.write_str("compact the key history up to the current revision"),
             Change::DisarmInheritedAlarms => f.write_str("disarm any alarms in the snapshot"),
+            Change::DeleteKeys { what, .. } => write!(f, "delete {what}"),
             Change::Defragment { member } => write!(f, "defragment the database of {member}"),
             Change::ClearNoSpace { quota } => write!(
                 f,
@@ -264,7 +274,9 @@ impl Change {
             Change::CancelDowngrade => cancel_downgrade(members, statuses),
             Change::PersistVoters => persist_voters(members, status),
             // The client runs these by itself.
-            Change::CompareData(_) | Change::CheckV2Store(_) => Next::Done,
+            Change::CompareData(_) | Change::CheckV2Store(_) | Change::DeleteKeys { .. } => {
+                Next::Done
+            }
             Change::WriteSnapshots { entries, .. } => write_snapshots(*entries, members, statuses),
             Change::Compact => compact(members, status),
             Change::Defragment { member } => defragment(member, members, statuses),

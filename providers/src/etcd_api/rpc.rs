@@ -12,6 +12,7 @@ use super::etcdserverpb as pb;
 #[expect(missing_docs, reason = "the variants are the methods of rpc.proto")]
 pub enum Rpc {
     Range(pb::RangeRequest),
+    DeleteRange(pb::DeleteRangeRequest),
     Compact(pb::CompactionRequest),
     MemberAdd(pb::MemberAddRequest),
     MemberRemove(pb::MemberRemoveRequest),
@@ -37,6 +38,7 @@ impl Rpc {
     pub fn encode(&self) -> (&'static str, Vec<u8>) {
         match self {
             Rpc::Range(request) => ("/etcdserverpb.KV/Range", request.encode_to_vec()),
+            Rpc::DeleteRange(request) => ("/etcdserverpb.KV/DeleteRange", request.encode_to_vec()),
             Rpc::Compact(request) => ("/etcdserverpb.KV/Compact", request.encode_to_vec()),
             Rpc::MemberAdd(request) => ("/etcdserverpb.Cluster/MemberAdd", request.encode_to_vec()),
             Rpc::MemberRemove(request) => {

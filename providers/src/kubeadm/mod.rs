@@ -5,11 +5,11 @@
 //! |---|---|
 //! | `spec` | What a node should have: settings, components, paths, keys and certificates |
 //! | `commands` | The steps that run kubeadm, install binaries and keep backups |
-//! | `api` | The client of the API server: drains, manifests, bindings and the pod network |
+//! | `api` | The client of the API server: drains, manifests, bindings, the pod network and trust |
 //! | `encryption` | The rules for the keys that encrypt Secrets |
 //! | `observe` | What a node has: its state, its health, its files and its drift |
 //! | `turn` | The change that a node gets, its place in the order, and the steps around it |
-//! | `resource` | The seven resource types |
+//! | `resource` | The eight resource types |
 //! | `status` | The reports of all nodes of a cluster |
 //! | `checks` | What the hosts must confirm before an upgrade or a new cluster |
 //! | `plan` | The planner of the nodes: their phases, their turns, and the reports on them |
@@ -42,6 +42,7 @@ pub use self::resource::external_etcd::KubeadmExternalEtcd;
 pub(crate) use self::resource::external_etcd::{UsedEtcd, switch_to_external_etcd};
 pub use self::resource::join::KubeadmJoin;
 pub use self::resource::join::flags_file::FlagsEdit;
+pub use self::resource::key_rotation::KubernetesKeyRotation;
 pub use self::resource::kube_proxy::KubeProxy;
 pub use self::resource::manifest::KubernetesManifest;
 pub use self::resource::node_config::KubeadmNode;

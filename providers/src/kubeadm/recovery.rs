@@ -10,6 +10,7 @@ use quorate_engine::world::{Host, Look, Query, Reply, Step, WantContent, join_al
 use zeroize::Zeroizing;
 
 use super::encryption::installed::{KeysReply, KeysRequest};
+use crate::etcd_api::membership::Change;
 use crate::kube_formats::encryption::Encryption;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube_formats::version::KubernetesVersion;
@@ -21,6 +22,7 @@ use crate::kubeadm::resource::cluster::encryption::{EncryptionAttrs, known};
 use crate::kubeadm::resource::cluster::{
     self, Captured, ControlPlaneAttrs, is_managed, node_hosts, real_nodes,
 };
+use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::declared_file::secret;
 use crate::kubeadm::spec::encryption_config::layout::EncryptionKey;
@@ -42,6 +44,25 @@ pub async fn api_server_hosts(look: &dyn Look, object: &Value) -> Vec<Host> {
         matches!(replies[..], [Reply::File(_)]).then_some(node.host)
     });
     join_all(queries).await.into_iter().flatten().collect()
+}
+
+/// Returns the change of restored data that keeps it from bringing back earlier CAs, if the keys
+/// of a `kubeadm_cluster` have been rotated. It must come before any API server starts.
+///
+/// Aggregated API servers and pods follow these ConfigMaps at once, and would trust a removed CA.
+/// Kubernetes creates both kinds again, with the CAs that the nodes have.
+pub fn forget_restored_cas(object: &Value) -> Option<Change> {
+    if !cluster::generations::owns_keys(object) {
+        return None;
+    }
+    let api_server = Declared::of(object).ok()?.container(Component::ApiServer);
+    let root = api_server.flag("etcd-prefix").unwrap_or_else(|| "/registry".to_owned());
+    let names = ["kube-system/extension-apiserver-authentication", "kube-root-ca.crt"];
+    Some(Change::DeleteKeys {
+        what: "the restored ConfigMaps with CAs, which Kubernetes creates again".to_owned(),
+        prefix: format!("/{}/configmaps/", root.trim_matches('/')),
+        endings: names.map(|name| format!("/{name}")).into(),
+    })
 }
 
 /// Returns true if an object has a key that encrypts data in etcd.

@@ -17,6 +17,11 @@ use crate::kubeadm::api::kube_proxy::ProxyChange;
 use crate::kubeadm::api::network::{NetworkQuery, RestartFlannel, SpreadDns};
 use crate::kubeadm::api::objects::{ApplyObject, ObjectsQuery};
 use crate::kubeadm::api::request::NodeRequest;
+use crate::kubeadm::api::trust::TrustQuery;
+use crate::kubeadm::api::trust::add_ons::AddOnRestart;
+use crate::kubeadm::api::trust::config_maps::PublishCas;
+use crate::kubeadm::api::trust::kubeconfigs::KubeconfigEdit;
+use crate::kubeadm::api::trust::proof::Proof;
 use crate::kubeadm::observe::capture::CaptureRequest;
 use crate::kubeadm::observe::health::Purpose;
 use crate::kubeadm::observe::in_effect::Expected;
@@ -58,6 +63,8 @@ impl ApiServerCall {
             Box::pin(request.answer(caller)).await
         } else if let Some(request) = self.of_kind::<NetworkQuery>() {
             Ok(Box::pin(request.answer(caller)).await)
+        } else if let Some(request) = self.of_kind::<TrustQuery>() {
+            Ok(Box::pin(request.answer(caller)).await)
         } else {
             self.client_call(caller)?.ask(caller).await
         }
@@ -82,6 +89,14 @@ impl ApiServerCall {
         } else if let Some(request) = self.of_kind::<ProxyChange>() {
             Box::pin(request.run(caller)).await
         } else if let Some(request) = self.of_kind::<SpreadDns>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<KubeconfigEdit>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<PublishCas>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<AddOnRestart>() {
+            Box::pin(request.run(caller)).await
+        } else if let Some(request) = self.of_kind::<Proof>() {
             Box::pin(request.run(caller)).await
         } else {
             self.client_call(caller)?.change(caller).await

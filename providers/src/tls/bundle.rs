@@ -30,6 +30,16 @@ pub fn holds(bundle: &str, certificate: &str) -> bool {
     bundle.iter().any(|held| held.fingerprint() == certificate.fingerprint())
 }
 
+/// Returns the SHA-256 fingerprints of the certificates in a bundle, in their order.
+pub fn fingerprints(bundle: &str) -> Vec<String> {
+    Certificate::bundle(bundle).unwrap_or_default().iter().map(Certificate::fingerprint).collect()
+}
+
+/// Returns the first certificate of a bundle, which is the one that kubeadm signs with.
+pub fn first(bundle: &str) -> Option<String> {
+    Some(Certificate::from_pem(bundle).ok()?.to_pem())
+}
+
 /// Re-encodes the certificates of a bundle and drops everything else. etcd trusts a certificate
 /// under any PEM label, so other blocks must never be copied to a host.
 pub fn canonical(bundle: &str) -> String {

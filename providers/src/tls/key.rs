@@ -177,6 +177,12 @@ impl PrivateKey {
         text
     }
 
+    /// Encodes the public key as one PEM block, as kubeadm writes `sa.pub`.
+    pub fn public_pem(&self) -> String {
+        let public = rcgen::PublicKeyData::subject_public_key_info(self.pair());
+        pem::encode_config(&Pem::new("PUBLIC KEY", public), PEM_FORMAT)
+    }
+
     /// Returns the SHA-256 of the public key in a PEM private key, as a certificate reports it.
     pub fn public_fingerprint(pem: &[u8]) -> Option<String> {
         let key = Self::from_pem(std::str::from_utf8(pem).ok()?).ok()?;

@@ -41,6 +41,7 @@ pub mod constraints;
 pub mod crl;
 mod key;
 mod signing_request;
+pub mod token;
 
 pub use alt_name::{AltName, AltNameError};
 pub use authority::{Authority, AuthorityError, CaRequest, IssueError, LeafRequest};

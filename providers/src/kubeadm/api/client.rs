@@ -308,7 +308,7 @@ pub(crate) fn document_in(reply: &Reply, key: &str) -> Option<serde_json::Map<St
 }
 
 /// Returns the address and port of the API server that a manifest describes.
-fn socket_in(manifest: &str) -> Option<SocketAddr> {
+pub(super) fn socket_in(manifest: &str) -> Option<SocketAddr> {
     let address = flag_in(manifest, "advertise-address")?.parse().ok()?;
     let port = flag_in(manifest, "secure-port").map_or(Some(6443), |port| port.parse().ok())?;
     Some(SocketAddr::new(address, port))

@@ -34,6 +34,11 @@ impl Kubeconfig {
         self.document["users"][0]["name"].as_str()
     }
 
+    /// Returns the path of the client certificate, unless that is embedded.
+    pub fn certificate_file(&self) -> Option<&str> {
+        self.document["users"][0]["user"]["client-certificate"].as_str()
+    }
+
     /// Builds a TLS client, or says what is wrong with the files.
     pub async fn client(&self, caller: &Caller) -> Result<Arc<ClientConfig>, String> {
         let cluster = &self.document["clusters"][0]["cluster"];

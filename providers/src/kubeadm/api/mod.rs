@@ -15,3 +15,4 @@ pub(crate) mod paging;
 pub(crate) mod request;
 pub(crate) mod response;
 mod shallow_json;
+pub mod trust;

@@ -8,7 +8,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::world::Host;
 
 use crate::kubeadm::spec::keys::CA;
-use crate::tls::Certificate;
+use crate::tls::bundle::fingerprints;
 
 /// The input that confirms a CA.
 const INPUT: &str = "existing_ca_fingerprints";
@@ -96,8 +96,4 @@ impl ExistingKeys<'_> {
     fn confirms(&self, fingerprint: &str) -> bool {
         self.confirmed.iter().any(|given| given.replace(':', "").eq_ignore_ascii_case(fingerprint))
     }
-}
-
-fn fingerprints(pem: &str) -> Vec<String> {
-    Certificate::bundle(pem).unwrap_or_default().iter().map(Certificate::fingerprint).collect()
 }

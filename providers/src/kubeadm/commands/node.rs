@@ -19,6 +19,7 @@ use super::backup;
 use crate::attrs::typed::attributes;
 use crate::host::files::{self, WantedFile};
 use crate::host::{steps, unit};
+use crate::kubeadm::spec::certificates;
 use crate::kubeadm::spec::component::Component;
 use crate::kubeadm::spec::declared_file::secret;
 use crate::kubeadm::spec::keys::CA;
@@ -221,6 +222,15 @@ pub(crate) fn remove_control_plane(host: &Host) -> Vec<Step> {
     steps.extend(remove_node(host));
     steps.extend(CONTROL_PLANE_FILES.iter().map(remove));
     steps
+}
+
+/// Removes the CAs, certificates and kubeconfigs that an earlier setup has left.
+pub(crate) fn remove_certificates(host: &Host) -> Step {
+    let mut paths = certificates::renewed_paths();
+    paths.extend(certificates::FILES.iter().map(|file| file.path.to_owned()));
+    let mut words = vec![r#"rm -f -- "$@""#, "remove"];
+    words.extend(paths.iter().map(String::as_str));
+    steps::script(host, "remove the node's earlier CAs and certificates", &words, LIMIT)
 }
 
 /// Removes the kubelet's state and certificates, which the next cluster would not accept.

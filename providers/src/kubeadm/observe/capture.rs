@@ -19,6 +19,7 @@ use crate::kubeadm::api::request::NodeRequest;
 use crate::kubeadm::spec::keys::{CA, ControlPlaneKeys, PKI};
 use crate::kubeadm::spec::paths::{self, INIT_CONFIG, KUBELET_CONF, MANIFEST, STOPPED};
 use crate::kubeadm::spec::version::{self, release_of};
+use crate::tls::bundle;
 
 /// Asks for the keys of a host, the files at these paths, and the settings of its cluster. See
 /// [`NodeReply::of`].
@@ -67,11 +68,13 @@ record! {
 record! {
     /// A host as a plan sees it. It has `etcd_servers` if it has an API server, and `is_node` once
     /// kubeadm has set it up. `fields` are the settings in the ConfigMaps, without secret values.
+    /// `cas` are the fingerprints in its `ca.crt`.
     pub(crate) struct ObservedNode {
         summary: CaptureSummary,
         etcd_servers: Option<String>,
         is_node: bool,
         fields: Option<Fields>,
+        cas: Option<Vec<String>>,
     }
 }
 
@@ -142,14 +145,15 @@ impl NodeReply {
             version: self.version(),
             settings: digests,
         };
+        let cas = self.keys.pki.get(CA).map(|pem| bundle::fingerprints(pem));
         if self.is_initializing {
-            return ObservedNode { summary, etcd_servers: None, is_node: false, fields };
+            return ObservedNode { summary, etcd_servers: None, is_node: false, fields, cas };
         }
         let manifest = self.manifest.as_deref();
         let etcd_servers =
             manifest.map(|manifest| flag_in(manifest, "etcd-servers").unwrap_or_default().into());
         let is_node = self.is_node || manifest.is_some();
-        ObservedNode { summary, etcd_servers, is_node, fields }
+        ObservedNode { summary, etcd_servers, is_node, fields, cas }
     }
 }
 
@@ -181,18 +185,29 @@ impl ObservedNode {
             version: String::new(),
             settings: None,
         };
-        ObservedNode { summary, etcd_servers: None, is_node: false, fields: None }
+        ObservedNode { summary, etcd_servers: None, is_node: false, fields: None, cas: None }
     }
 
     /// Returns a control plane node that has these keys and settings.
     pub fn joined(summary: &CaptureSummary, etcd_servers: &str) -> ObservedNode {
         let etcd_servers = Some(etcd_servers.to_owned());
-        ObservedNode { summary: summary.clone(), etcd_servers, is_node: true, fields: None }
+        ObservedNode {
+            summary: summary.clone(),
+            etcd_servers,
+            is_node: true,
+            fields: None,
+            cas: None,
+        }
     }
 
     /// Returns true if the host has an API server's manifest. The process may not be running.
     pub fn has_api_server(&self) -> bool {
         self.etcd_servers.is_some()
+    }
+
+    /// Returns the fingerprints of its CAs, as far as they were read.
+    pub fn cas(&self) -> &[String] {
+        self.cas.as_deref().unwrap_or_default()
     }
 
     /// Returns true if the host has the certificate of a Kubernetes CA.

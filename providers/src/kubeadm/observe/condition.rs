@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::effect::SettingsEffect;
 use super::health::{NodePart, NodeSigns, NodeState, Parts, probes};
+use super::trust::NodeTrust;
 use crate::attrs::typed::record;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::spec::component::Component;
@@ -42,6 +43,7 @@ record! {
     /// - `rejection`: kubeadm's error about the configured settings.
     /// - `obstacle`: why kubeadm must not regenerate its files.
     /// - `effect`: what would keep the settings from taking effect.
+    /// - `trust`: its CAs, once they are rotated.
     pub(crate) struct NodeCondition {
         is_unready: bool,
         excused: Vec<String>,
@@ -54,6 +56,7 @@ record! {
         rejection: Option<String>,
         obstacle: Option<String>,
         effect: SettingsEffect,
+        trust: Option<NodeTrust>,
     }
 }
 
@@ -79,6 +82,7 @@ impl NodeCondition {
         rejection: None,
         obstacle: None,
         effect: SettingsEffect::FULL,
+        trust: None,
     };
 
     /// Returns the parts of its health that are not known to work.

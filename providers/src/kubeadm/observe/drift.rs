@@ -54,6 +54,7 @@ pub(crate) fn of(request: &ReadingRequest, reading: &Reading) -> (NodeDrift, Nod
         rejection,
         obstacle: None,
         effect: SettingsEffect::FULL,
+        trust: reading.trust.clone(),
     };
     let Some(declared) = &request.settings else { return (NodeDrift::new(), condition) };
     condition.effect = SettingsEffect::found_in(reading, &declared.wanted);

@@ -14,3 +14,4 @@ pub(crate) mod other_pods;
 pub(crate) mod pod_traffic;
 pub(crate) mod reading;
 pub mod startup;
+pub(crate) mod trust;

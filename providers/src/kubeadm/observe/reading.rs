@@ -15,6 +15,7 @@ use super::condition::{RunningNode, UpgradeProgress};
 use super::health::{self, NodeHealth, PartReadiness, Parts, UnfinishedChanges, probes};
 use super::in_effect::{self, Expected, Outdated};
 use super::other_pods::{self, OtherPods};
+use super::trust::NodeTrust;
 use crate::kube_formats::container::Container;
 use crate::kube_formats::encryption;
 use crate::kube_formats::fields::{self, Fields};
@@ -35,6 +36,7 @@ use crate::kubeadm::spec::emulation::{Emulation, release_of_image, without_emula
 use crate::kubeadm::spec::encryption_config::layout::KeyLayout;
 use crate::kubeadm::spec::keys::CA_KEY;
 use crate::kubeadm::spec::paths::{INIT_CONFIG, KUBELET_CONF, KUBELET_CONFIG};
+use crate::kubeadm::spec::rotation::DEFAULT_NAME;
 use crate::kubeadm::spec::version::{
     self, MAX_VERSION_LEN, has_later_minor, release_of, reported_version,
 };
@@ -115,6 +117,8 @@ pub(crate) struct Reading {
     /// Why its kubelet would ignore a configured setting, by the field.
     pub overridden: BTreeMap<String, String>,
     pub other_pods: OtherPods,
+    /// It is read only if the node has or gets other keys than the cluster's first ones.
+    pub trust: Option<NodeTrust>,
     /// What its kubeadm generates, or its error. `None` if that kubeadm could not be asked.
     pub generated: Option<Versions<Result<Documents, String>>>,
 }
@@ -438,11 +442,12 @@ impl Reading {
         let expected = Expected { programs, kubelet_settings };
         let mut files = certificates::renewed_paths();
         files.extend(settings.recorded.files.keys().chain(settings.wanted.files.keys()).cloned());
-        (self.outdated, self.overridden, self.other_pods, self.installed) = tokio::try_join!(
+        (self.outdated, self.overridden, self.other_pods, self.installed, self.trust) = tokio::try_join!(
             expected.compare(caller),
             in_effect::overridden(caller, &expected.kubelet_settings),
             other_pods::read(caller, files),
             digests_of(caller, binaries::installed_files()),
+            trust(caller, settings),
         )?;
         Ok(())
     }
@@ -548,6 +553,16 @@ async fn read_own_files(caller: &Caller) -> Result<OwnFiles, WorldError> {
             .filter_map(|(component, file)| Some((component, text(&file?))))
             .collect(),
     })
+}
+
+async fn trust(
+    caller: &Caller,
+    Versions { recorded, wanted }: &Versions<Declared>,
+) -> Result<Option<NodeTrust>, WorldError> {
+    if recorded.authorities == [DEFAULT_NAME] && wanted.authorities == [DEFAULT_NAME] {
+        return Ok(None);
+    }
+    NodeTrust::read(caller).await.map(Some)
 }
 
 /// Returns the digests of the declared files.

@@ -1,4 +1,5 @@
-//! Puts the manifests and kube-proxy last in a plan, and says what manifests leave behind.
+//! Puts the manifests, the end of a rotation's step and kube-proxy last in a plan, and says what
+//! manifests leave behind.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +8,8 @@ use quorate_engine::plan::Job;
 use quorate_engine::provider::machines::{ObjectChange, Prerequisite};
 
 use super::{NodePlanner, kind};
-use crate::kubeadm::resource::kube_proxy;
 use crate::kubeadm::resource::manifest::{CNI, KIND, name_of, objects_of};
+use crate::kubeadm::resource::{key_rotation, kube_proxy};
 use crate::kubeadm::status::Kubernetes;
 
 /// The order of the objects that come last.
@@ -19,6 +20,8 @@ enum Rank {
     /// The pods of the others need a network, and a webhook without pods can reject the CNI's.
     PodNetwork,
     Manifest,
+    /// It waits for the pods of the add-ons, which a manifest may repair.
+    KeyRotation,
     /// A worker can ask for a restart in every plan, and so must hold up nothing.
     KubeProxy,
 }
@@ -32,6 +35,7 @@ impl Rank {
                 Some(Rank::PodNetwork)
             }
             KIND => Some(Rank::Manifest),
+            key_rotation::KIND => Some(Rank::KeyRotation),
             _ => None,
         }
     }

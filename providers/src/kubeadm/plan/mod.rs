@@ -6,6 +6,7 @@ mod edited_addons;
 pub(crate) mod existing_nodes;
 mod first_snapshot;
 pub mod in_repair;
+mod key_rotation;
 mod manifests;
 mod node_names;
 mod other_workers;
@@ -74,6 +75,8 @@ struct SurveyRequest {
     reads_addons: bool,
     /// True if nodes join.
     tests_pod_network: bool,
+    /// Set if a step of a rotation of the keys begins, and true if that step depends on the pods.
+    reads_key_holders: Option<bool>,
 }
 
 #[async_trait::async_trait]
@@ -138,6 +141,9 @@ impl Machines for RollingMachines {
             let mut survey = NodeSurvey::take(look, &cluster, &selected).await;
             if request.tests_pod_network {
                 survey.test_pod_network(look, &cluster).await;
+            }
+            if let Some(with_pods) = request.reads_key_holders {
+                survey.read_key_holders(look, &cluster, with_pods).await;
             }
             for (host, files) in secret_files {
                 let paths = files.find_irreplaceable(look, &host).await;
@@ -242,6 +248,7 @@ impl<'a> NodePlanner<'a> {
             secret_files: Vec::new(),
             reads_addons: false,
             tests_pod_network: false,
+            reads_key_holders: None,
         };
         self.requests.entry(rollout.cluster.name.clone()).or_insert_with(new)
     }

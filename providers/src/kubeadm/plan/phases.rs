@@ -8,7 +8,7 @@ use quorate_engine::provider::machines::{MachineTurn, ObjectChange, Round};
 use quorate_engine::world::Host;
 
 use super::{NodePlanner, first_snapshot, kind};
-use crate::kubeadm::resource::{cluster, user};
+use crate::kubeadm::resource::{cluster, key_rotation, user};
 use crate::kubeadm::turn::order::Precedence;
 
 impl<'a> NodePlanner<'a> {
@@ -28,7 +28,8 @@ impl<'a> NodePlanner<'a> {
         self.each(&["kubeadm_node"], Self::check_pod_network);
         self.each(&[cluster::KIND], Self::check_pod_ranges);
 
-        // Settings: the new nodes can serve while the others restart.
+        // Settings and keys: the new nodes can serve while the others restart.
+        self.each(&[cluster::KIND], Self::begin_rotation_step);
         self.each(&["kubeadm_node"], Self::change_settings);
         self.each(&[cluster::KIND], Self::prepare_release_switches);
 
@@ -44,6 +45,9 @@ impl<'a> NodePlanner<'a> {
         self.each(&[cluster::KIND], Self::remove_control_plane_nodes);
         self.each(&["kubeadm_join"], Self::remove_node);
         self.record_node_names();
+
+        // The end of a rotation's step: no node that has left can bring old keys back.
+        self.each(&[key_rotation::KIND], Self::end_rotation_step);
 
         // Manifests. The earlier prerequisite wins, so they do not wait for the first snapshot.
         self.result.prerequisites.extend(first_snapshot::prerequisites(self.plan));

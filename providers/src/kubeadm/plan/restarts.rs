@@ -64,7 +64,12 @@ impl NodePlanner<'_> {
     }
 
     /// Records what a job restarts on each host.
-    fn describe_restarts(&mut self, object: &ObjectChange<'_>, job: Job, steps: &[Step]) {
+    pub(super) fn describe_restarts(
+        &mut self,
+        object: &ObjectChange<'_>,
+        job: Job,
+        steps: &[Step],
+    ) {
         for steps in steps.chunk_by(|first, next| first.host == next.host) {
             let programs: Vec<String> = steps.iter().filter_map(restarted_program).collect();
             if programs.is_empty() {

@@ -17,6 +17,8 @@ use crate::kubeadm::api::add_ons::DaemonSet;
 use crate::kubeadm::api::drain::cordon::{Ready, Scheduling, Stalls};
 use crate::kubeadm::api::drain::{self, AppNames, Apps, LocalVolume, NodeQuery, Pods};
 use crate::kubeadm::api::request;
+use crate::kubeadm::api::trust::TrustQuery;
+use crate::kubeadm::api::trust::holders::KeyHolders;
 use crate::kubeadm::observe::health::{self, NodeHealth, NodeState, PartReadiness, Parts};
 use crate::kubeadm::spec::node_host::NodeHost;
 use crate::kubeadm::spec::pool::PoolSettings;
@@ -131,6 +133,9 @@ pub struct NodeSurvey {
     /// The nodes whose pod network works. They are tested only for a join and for a reboot.
     #[serde(default)]
     pub(super) with_pod_network: BTreeSet<String>,
+    /// What depends on the old keys, or why that is unknown. It is read only for a rotation.
+    #[serde(default)]
+    pub(super) key_holders: Option<Result<KeyHolders, String>>,
 }
 
 impl NodeSurvey {
@@ -193,6 +198,21 @@ impl NodeSurvey {
             ask(look, via, NodeQuery::Apps(names)),
             ask(look, via, NodeQuery::LocalVolumes)
         );
+    }
+
+    pub(super) async fn read_key_holders(
+        &mut self,
+        look: &dyn Look,
+        cluster: &Nodes,
+        with_pods: bool,
+    ) {
+        let read = async {
+            let via = self.first_ready(cluster).ok_or("no API server is ready")?;
+            let query = request::query(&TrustQuery::Holders { with_pods });
+            let replies = look.ask(&via.host, vec![query]).await.map_err(|error| error.detail)?;
+            drain::decode(replies.first())
+        };
+        self.key_holders = Some(read.await);
     }
 
     /// Returns the first control plane node whose API server is ready.

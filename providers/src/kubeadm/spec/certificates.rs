@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 
 use quorate_engine::world::{Query, Reply};
 
-use super::keys::CA;
+use super::keys::{CA, FRONT_PROXY_CA};
 use super::paths::{ADMIN_CONF, KUBELET_CONF};
 use crate::pki::ca_expiry;
 use crate::tls::Certificate;
@@ -65,7 +65,7 @@ pub static FILES: [CertificateFile; 11] = [
     // It normally names the file above. Until `kubeadm init` has finished, it embeds a certificate.
     file("kubelet.conf", KUBELET_CONF, Renewal::Kubelet),
     file("ca", CA, Renewal::Manual),
-    file("front-proxy-ca", "/etc/kubernetes/pki/front-proxy-ca.crt", Renewal::Manual),
+    file("front-proxy-ca", FRONT_PROXY_CA, Renewal::Manual),
 ];
 
 /// The certificate in one of the [`FILES`] of a node.
@@ -101,6 +101,11 @@ pub(crate) fn renewed_paths() -> BTreeSet<String> {
         paths.extend(file.path.strip_suffix(".crt").map(|stem| format!("{stem}.key")));
     }
     paths
+}
+
+/// Returns the paths of the kubeconfigs that a node may have.
+pub(crate) fn kubeconfigs() -> impl Iterator<Item = &'static str> {
+    FILES.iter().map(|file| file.path).filter(|path| path.ends_with(".conf"))
 }
 
 /// Returns one query for each of the [`FILES`].

@@ -17,9 +17,10 @@ use zeroize::Zeroizing;
 use super::component::Component;
 use super::declared_file::DeclaredFile;
 use super::encryption_config::source::KeySource;
-use super::keys::DEFAULT_ENCRYPTION_FILE;
+use super::keys::{DEFAULT_ENCRYPTION_FILE, SIGNING_CA};
 use super::kubelet_patch::KubeletPatch;
 use super::paths;
+use super::rotation::{self, AuthorityAttrs};
 use super::version::release_of;
 use crate::attrs;
 use crate::attrs::typed::{Names, attributes};
@@ -33,7 +34,7 @@ use crate::kube_formats::pod::is_false;
 use crate::kube_formats::release::{CERTIFICATES_DIR, V1BETA4};
 use crate::kube_formats::version::KubernetesVersion;
 use crate::pki::RenewalWindow;
-use crate::tls::LEAF_LIFETIME;
+use crate::tls::{CA_LIFETIME, KeyAlgorithm, LEAF_LIFETIME};
 
 /// What to do if an API server rejects its probes.
 pub(crate) const ANONYMOUS_PROBES: &str = "The kubelet's probes need anonymous access to /livez and \
@@ -55,6 +56,8 @@ const INTERPRETED_FIELDS: [&str; 10] = [
 
 /// The field that sets the lifetime of the certificates that kubeadm issues from then on.
 pub(crate) const CERTIFICATE_LIFETIME: &str = "certificateValidityPeriod";
+/// The field that a rotation of the keys adds while the cluster has two CAs.
+pub(crate) const SIGNER_FIELD: &str = "controllerManager.extraArgs.cluster-signing-cert-file";
 /// The host's CA certificates, which kubeadm mounts.
 const SYSTEM_CAS: &str = "/etc/ssl/certs";
 
@@ -95,6 +98,8 @@ pub(crate) struct Declared {
     pub captured_files: Vec<String>,
     /// `None` if there is no encryption, or if the operator owns its file.
     pub encryption: Option<KeySource>,
+    /// The names of the generations of keys, the one that signs first.
+    pub authorities: Vec<String>,
 }
 
 /// The settings that the configuration leaves to the running cluster.
@@ -136,9 +141,56 @@ impl Declared {
             files: DeclaredFile::all_in(files_of(object)),
             captured_files: DeclaredFile::captured_in(files_of(object)),
             encryption: None,
+            authorities: rotation::names_of(object),
         };
         declared.add_encryption(given.encryption_keys().unwrap_or_default());
+        if declared.has_two_generations() {
+            declared.add_signer();
+        }
         Ok(declared)
+    }
+
+    /// Returns true between the first and the last step of a rotation of the keys.
+    pub fn has_two_generations(&self) -> bool {
+        self.authorities.len() > 1
+    }
+
+    /// Adds the [`SIGNER_FIELD`]. As a setting, it reaches joins, rebuilds and the search for drift.
+    fn add_signer(&mut self) {
+        const FLAG: &str = "cluster-signing-cert-file";
+        let section = self.cluster.entry(Component::ControllerManager.section());
+        let section = section.or_insert(Json::Null);
+        if !section.is_null() && !section.is_object() {
+            return;
+        }
+        match &mut section["extraArgs"] {
+            Json::Array(flags) => flags.push(json!({ "name": FLAG, "value": SIGNING_CA })),
+            flags @ (Json::Null | Json::Object(_)) => flags[FLAG] = SIGNING_CA.into(),
+            _ => {}
+        }
+    }
+
+    /// Returns a declared flag or setting that names another file than kubeadm's for a CA or for the
+    /// key of the tokens. A rotation would not reach that file.
+    pub fn own_key_file(&self) -> Option<String> {
+        let is_own = |(path, value): &(String, String)| {
+            let name = path.rsplit('.').next().unwrap_or_default();
+            rotation::names_key_file(name) && !rotation::is_rotated_file(value)
+        };
+        let mut fields = self.cluster_fields().into_iter().chain(self.kubelet_fields());
+        fields.find(is_own).map(|(path, _)| path)
+    }
+
+    /// Returns the type of the keys that kubeadm generates.
+    pub fn key_algorithm(&self) -> KeyAlgorithm {
+        let declared = self.cluster.get("encryptionAlgorithm").and_then(Json::as_str);
+        declared.and_then(|name| name.parse().ok()).unwrap_or_default()
+    }
+
+    /// Returns the lifetime of the CAs that kubeadm creates.
+    pub fn ca_lifetime(&self) -> time::Duration {
+        let declared = self.cluster.get("caCertificateValidityPeriod").and_then(Json::as_str);
+        declared.and_then(parse_duration).unwrap_or(CA_LIFETIME)
     }
 
     /// Finds the declared keys. Their `names` imply a flag and a volume, unless those are declared.
@@ -172,7 +224,8 @@ impl Declared {
     /// # Errors
     /// Also fails if an attribute is unknown.
     pub fn known(object: &Value) -> Result<Declared, Refusal> {
-        for name in DeclaredAttrs::NAMES.into_iter().chain([KubeletPatch::ATTRIBUTE]) {
+        let others = AuthorityAttrs::NAMES.into_iter().chain([KubeletPatch::ATTRIBUTE]);
+        for name in DeclaredAttrs::NAMES.into_iter().chain(others) {
             let is_unknown = if name == Names::<DeclaredAttrs>::control_plane_files {
                 DeclaredFile::await_apply(files_of(object))
             } else {

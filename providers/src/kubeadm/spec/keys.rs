@@ -18,20 +18,27 @@ use super::paths;
 use crate::kube_formats::encryption::Encryption;
 use crate::kube_formats::kubeadm_config::Settings;
 use crate::kube_formats::yaml;
+use crate::tls::bundle;
 
 /// The certificate of the cluster CA.
 pub(crate) const CA: &str = "/etc/kubernetes/pki/ca.crt";
 /// The private key of the cluster CA.
 pub(crate) const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
+/// The certificate of the CA by which aggregated API servers recognize the API servers.
+pub(crate) const FRONT_PROXY_CA: &str = "/etc/kubernetes/pki/front-proxy-ca.crt";
+/// Its private key.
+pub(crate) const FRONT_PROXY_KEY: &str = "/etc/kubernetes/pki/front-proxy-ca.key";
+/// The private key that signs the tokens of service accounts.
+pub(crate) const TOKEN_KEY: &str = "/etc/kubernetes/pki/sa.key";
+/// The public keys that verify them.
+pub(crate) const TOKEN_PUBLIC_KEY: &str = "/etc/kubernetes/pki/sa.pub";
 /// The key pairs of the two CAs and of the service accounts.
-pub(crate) const PKI: [&str; 6] = [
-    CA,
-    CA_KEY,
-    "/etc/kubernetes/pki/front-proxy-ca.crt",
-    "/etc/kubernetes/pki/front-proxy-ca.key",
-    "/etc/kubernetes/pki/sa.key",
-    "/etc/kubernetes/pki/sa.pub",
-];
+pub(crate) const PKI: [&str; 6] =
+    [CA, CA_KEY, FRONT_PROXY_CA, FRONT_PROXY_KEY, TOKEN_KEY, TOKEN_PUBLIC_KEY];
+/// The first certificate of [`CA`] by itself. It exists only during a rotation, because the
+/// controller manager signs with no file that has two. (Kubernetes, `setCA` in
+/// pkg/controller/certificates/signer)
+pub(crate) const SIGNING_CA: &str = "/etc/kubernetes/pki/ca-signing.crt";
 /// Where the nodes get `encryption_keys`, and a configuration whose previous path is not trusted.
 pub(crate) const DEFAULT_ENCRYPTION_FILE: &str = "/etc/kubernetes/encryption/config.yaml";
 
@@ -72,6 +79,14 @@ impl ControlPlaneKeys {
         files.into_iter().map(|(path, text)| (path, text.into())).collect()
     }
 
+    /// Like [`ControlPlaneKeys::files`], with the [`SIGNING_CA`] for a node that may need it.
+    pub fn files_of_node(&self) -> BTreeMap<String, Zeroizing<String>> {
+        let mut files = self.files();
+        let signer = self.pki.get(CA).and_then(|cas| bundle::first(cas));
+        files.extend(signer.map(|pem| (SIGNING_CA.to_owned(), pem.into())));
+        files
+    }
+
     /// Returns the SHA-256 of each file, by path.
     pub fn digests(&self) -> BTreeMap<String, String> {
         self.files().into_iter().map(|(path, text)| (path, sha256_hex(text.as_bytes()))).collect()
@@ -86,19 +101,33 @@ pub(crate) struct Capture {
     pub settings: Settings,
     /// All keys that were captured before, newest first.
     pub earlier: Vec<ControlPlaneKeys>,
+    /// The private keys of each generation by its name, once a rotation has begun. Those of a
+    /// removed one stay, to prove that a node rejects them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub generations: BTreeMap<String, SigningKeys>,
+}
+
+/// The private keys of one generation, as PEM. They cannot be printed.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct SigningKeys {
+    pub ca: String,
+    pub front_proxy_ca: String,
+    pub tokens: String,
 }
 
 impl Capture {
     /// Returns a capture that also keeps every key of the `previous` one.
     pub fn after(previous: Option<Capture>, keys: ControlPlaneKeys, settings: Settings) -> Capture {
         let mut earlier = Vec::new();
+        let mut generations = BTreeMap::new();
         // Older snapshots can only be read with the keys of their time.
         if let Some(previous) = previous {
             earlier.push(previous.keys);
             earlier.extend(previous.earlier);
+            generations = previous.generations;
         }
         earlier.retain(|earlier_keys| earlier_keys.digests() != keys.digests());
-        Capture { keys, settings, earlier }
+        Capture { keys, settings, earlier, generations }
     }
 
     pub fn seal(&self, env: &dyn Env) -> Result<String, Diagnostic> {

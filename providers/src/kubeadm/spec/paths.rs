@@ -1,6 +1,6 @@
 //! The names and the paths that kubeadm and Quorate use on a node.
 
-use super::keys::CA;
+use super::keys::{CA, SIGNING_CA};
 
 pub(crate) const DIR: &str = "/etc/kubernetes";
 
@@ -57,7 +57,7 @@ pub(crate) const NODE_FILES: [&str; 5] = [
 
 /// Returns true if kubeadm writes a file, or if Quorate does for kubeadm.
 pub(crate) fn is_kubeadm_file(path: &str) -> bool {
-    if NODE_FILES.contains(&path) || path == CA {
+    if NODE_FILES.contains(&path) || path == CA || path == SIGNING_CA {
         return true;
     }
     let Some(name) = path.strip_prefix("/etc/kubernetes/") else { return false };

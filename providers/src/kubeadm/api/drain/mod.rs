@@ -55,8 +55,8 @@ pub(crate) fn step(via: &Host, draining: &Draining, limit: Duration) -> Step {
     let record = "record the apps that it waits for".to_owned();
     let retry = Retry {
         call: request::call(&NodeEdit::Drain(draining.clone()), evict),
-        at_limit: request::call(&NodeEdit::RecordStalls(draining.clone()), record),
-        undo: request::call(&NodeEdit::GiveUp(name.clone()), "uncordon it".into()),
+        at_limit: Some(request::call(&NodeEdit::RecordStalls(draining.clone()), record)),
+        undo: Some(request::call(&NodeEdit::GiveUp(name.clone()), "uncordon it".into())),
     };
     let wait = Op::Await {
         condition: DrainWait::Drained.into(),

@@ -15,6 +15,7 @@ use zeroize::Zeroizing;
 use super::ClusterWait;
 use crate::host::steps;
 use crate::kubeadm::api::client::{self, ApiRoute};
+use crate::kubeadm::api::trust::kubeconfigs::KubeconfigEdit;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::spec::api_proxy;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, API_SERVER, INIT_CONFIG};
@@ -56,6 +57,8 @@ pub(super) struct KubeadmInit<'a> {
     pub skipped: &'a [&'a str],
     /// The lifetime of the certificates that kubeadm issues.
     pub certificate_lifetime: time::Duration,
+    /// True for a rebuild between the steps of a rotation of the keys.
+    pub has_two_generations: bool,
     pub is_retry: bool,
 }
 
@@ -64,11 +67,17 @@ impl KubeadmInit<'_> {
         let KubeadmInit { host, options, is_retry, .. } = *self;
         let later = self.skipping(&LATER_PHASES);
         let skip_local = format!("--skip-phases={}", self.skipping(&LOCAL_PHASES).join(","));
-        let mut steps = vec![
+        let mut steps = Vec::new();
+        // kubeadm keeps the kubeconfigs that it finds, so the programs start with both CAs.
+        if self.has_two_generations {
+            let phase = ["kubeadm", "init", "phase", "kubeconfig", "all", "--config", INIT_CONFIG];
+            steps.extend([node::command(host, &phase), KubeconfigEdit::OF_CAS.step(host)]);
+        }
+        steps.extend([
             options.kubeadm(host, ["init", INIT_CONFIG], &later, is_retry),
             self.until_api_server_is_ready(),
             self.until_endpoint_answers(),
-        ];
+        ]);
         if self.certificate_lifetime > LEAF_LIFETIME {
             steps.push(self.shorten_kubelet_certificate());
         }

@@ -8,12 +8,13 @@
 //!
 //! The keys are captured and not generated, because kubeadm and operators rotate them. Only a
 //! rebuild gets earlier encryption keys: a node that joins must equal the others. See
-//! `missing_nodes` for what happens while a node is unreachable, and `encryption` for the keys
-//! that the configuration declares.
+//! `missing_nodes` for what happens while a node is unreachable, `encryption` for the keys that
+//! the configuration declares, and `generations` for those that Quorate has rotated.
 
 mod acceptance;
 pub(crate) mod encryption;
 mod fixed_settings;
+pub mod generations;
 mod init;
 mod missing_nodes;
 mod new_node;
@@ -34,6 +35,7 @@ use quorate_engine::world::{Ask, Op, Reply, Step};
 use serde::{Deserialize, Serialize};
 
 use self::encryption::EncryptionAttrs;
+use self::generations::GenerationAttrs;
 use super::external_etcd::ControlPlane;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{attributes, record};
@@ -51,6 +53,7 @@ use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
 use crate::kubeadm::spec::paths;
 use crate::kubeadm::spec::registration::{FirstNodeAttrs, Registration};
+use crate::kubeadm::spec::rotation::AuthorityAttrs;
 use crate::{attrs, import_id};
 
 pub(crate) use self::plan::blocked;
@@ -96,7 +99,7 @@ attributes! {
 attributes! {
     /// The last capture.
     pub(crate) struct Captured {
-        /// The Kubernetes cluster's CA certificate.
+        /// The Kubernetes cluster's CA certificate, or both during a rotation.
         computed ca_certificate_pem: Option<String>,
         /// The encryption keys that a rebuilt control plane gets, unless any are declared.
         computed captured_encryption: Option<KeyLayout> [bookkeeping()],
@@ -123,10 +126,12 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
             ControlPlaneAttrs::schema(),
             FirstNodeAttrs::schema(),
             DeclaredAttrs::schema(),
+            AuthorityAttrs::schema(),
             EmulationAttrs::schema(),
             Options::schema(),
             Captured::schema(),
             EncryptionAttrs::schema(),
+            GenerationAttrs::schema(),
         ]
         .concat(),
     )
@@ -247,7 +252,7 @@ impl Resource for KubeadmCluster {
             let encryption = keys.as_ref().and_then(|keys| keys.encryption.as_ref());
             let encryption_file = encryption.map(|encryption| encryption.path.as_str());
             let settings = plan::initial_settings(&request.config, &prior, name, encryption_file)?;
-            let mut files = keys.as_ref().map(ControlPlaneKeys::files).unwrap_or_default();
+            let mut files = keys.as_ref().map(ControlPlaneKeys::files_of_node).unwrap_or_default();
             files.extend(declared.texts());
             files.extend(encryption::file_for(&steps, &after, env)?);
             let cri_socket = Options::of(&after).cri_socket();
@@ -273,7 +278,7 @@ impl Resource for KubeadmCluster {
         // `seal_results` adds to the earlier keys.
         let after =
             attrs::with(&after, [Captured::sealed_keys(Captured::of(&prior).sealed_keys())]);
-        Ok(Realized { after, steps })
+        Ok(Realized { after: generations::realize(after, &prior, env)?, steps })
     }
 
     /// Seals the keys and settings that the capture's wait has read, along with the earlier keys,
@@ -302,7 +307,12 @@ impl Resource for KubeadmCluster {
             summary.omit_encryption();
             keys.encryption = None;
         }
-        let capture = Capture::after(unseal(&after, env)?, keys, settings);
+        let previous = unseal(&after, env)?;
+        if let Some(previous) = &previous {
+            generations::keep_owned_keys(previous, &mut keys, &mut summary);
+        }
+        let mut capture = Capture::after(previous, keys, settings);
+        let after = generations::take_over(after, &mut capture)?;
         let sealed = capture.seal(env)?;
         let keys = capture.for_recovery().keys;
         let layout = keys.encryption.as_ref().map(|encryption| KeyLayout::of(&encryption.config));
@@ -401,12 +411,13 @@ fn declared_version(object: &Value) -> Option<String> {
     Some(ControlPlaneAttrs::of(object).kubernetes_version()?.trim_start_matches('v').to_owned())
 }
 
-/// Leaves the encryption configuration out of a comparison, if `object` declares its keys.
+/// Leaves the keys that `object` declares out of a comparison. They are drift, and not captured.
 pub(crate) fn omit_declared_keys(
     object: &Value,
     nodes: &mut BTreeMap<String, ObservedNode>,
     captured: &mut Option<CaptureSummary>,
 ) {
+    generations::omit_owned_keys(object, nodes, captured);
     if encryption::is_declared(object) {
         let summaries = nodes.values_mut().map(|node| &mut node.summary).chain(captured);
         summaries.for_each(CaptureSummary::omit_encryption);

@@ -10,6 +10,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::{Content, Host};
 
 use super::encryption::{self, EncryptionAttrs};
+use super::generations::{self, GenerationAttrs, Surroundings};
 use super::init::KubeadmInit;
 use super::{
     Captured, ClusterWait, ControlPlaneAttrs, Joining, SCHEMA, SECOND_NODE, acceptance,
@@ -35,9 +36,10 @@ use crate::kubeadm::resource::readiness::NewNode;
 use crate::kubeadm::spec::declared::{Declared, DeclaredAttrs, Inherited};
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::emulation_rules;
-use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
+use crate::kubeadm::spec::keys::{CA, PKI, SIGNING_CA, encryption_destination};
 use crate::kubeadm::spec::kubelet_patch::KubeletPatch;
 use crate::kubeadm::spec::paths::INIT_CONFIG;
+use crate::kubeadm::spec::rotation;
 use crate::kubeadm::spec::version::{is_behind, release_of};
 use crate::kubeadm::turn::restart;
 use crate::release_catalog::RELEASES;
@@ -85,7 +87,10 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
     ) {
         return Ok(Planned::held_back(request, rule));
     }
-    let mut planned = Planned::new(case.unchanged(), Vec::new());
+    let unknown = generations::node_with_unknown_cas(request.proposed, &case.nodes);
+    let unchanged =
+        attrs::with(&case.unchanged(), [GenerationAttrs::node_with_unknown_cas(unknown)]);
+    let mut planned = Planned::new(unchanged, Vec::new());
     // After a move from `control_planes`, the settings are declared, and other ones are drift.
     if case.runs_kubeadm()
         && let Some(mut summary) = Captured::of(prior).summary()
@@ -115,6 +120,10 @@ pub(super) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
             fixed_settings::check(request, case.config_map_fields(), is_rebuild)?;
         }
     }
+    generations::plan(request, &case.surroundings(&planned), &mut planned)?;
+    if planned.held_back.is_some() {
+        return Ok(planned);
+    }
     encryption::plan(request, case.node_to_initialize(), &mut planned)?;
     if planned.after != *prior || !planned.steps.is_empty() {
         // A later plan must not act on these observations again.
@@ -142,6 +151,17 @@ impl ClusterCase<'_> {
             }
         }
         SCHEMA.without_write_only(attrs::with(self.request.proposed, kept))
+    }
+
+    fn surroundings(&self, planned: &Planned) -> Surroundings {
+        let verdict = CaptureVerdict::of(&self.nodes, self.captured.as_ref());
+        Surroundings {
+            initializes: self.node_to_initialize().is_some(),
+            is_settled: matches!(verdict, CaptureVerdict::Captured)
+                && planned.steps.is_empty()
+                && self.nodes.values().all(ObservedNode::has_api_server),
+            lacks_node: !missing_nodes::names(self.request, &self.wanted).is_empty(),
+        }
     }
 
     /// Returns an error for the first node that belongs to another Kubernetes cluster.
@@ -316,6 +336,7 @@ impl ClusterCase<'_> {
             skipped.extend(KEPT_IN_ETCD);
             // kubeadm generates only the keys that it does not find.
             written.extend(PKI);
+            written.extend(declared.has_two_generations().then_some(SIGNING_CA));
             let captured = declared.captured_files.iter().map(String::as_str);
             written.extend(captured.filter(|path| self.has_captured(path)));
         }
@@ -356,6 +377,7 @@ impl ClusterCase<'_> {
             options: &options,
             skipped: &skipped,
             certificate_lifetime: declared.certificate_lifetime(),
+            has_two_generations: declared.has_two_generations(),
             is_retry,
         };
         planned.steps.extend(init.steps());
@@ -406,7 +428,14 @@ impl ClusterCase<'_> {
     fn follow(&self, planned: &mut Planned) {
         let hosts: Vec<&Host> = self.api_servers().map(|(host, _)| &**host).collect();
         let all_have_joined = self.nodes.values().all(|node| node.is_node);
-        let mut joining = match CaptureVerdict::of(&self.nodes, self.captured.as_ref()) {
+        let verdict = CaptureVerdict::of(&self.nodes, self.captured.as_ref());
+        let with_unknown_cas = GenerationAttrs::of(&planned.after).node_with_unknown_cas();
+        let mut joining = match verdict {
+            _ if let Some(name) = with_unknown_cas => {
+                planned.warnings.push(generations::unknown_cas(&name).as_warning());
+                let obstacle = Some(format!("{name} has other CAs than the state"));
+                Joining { version: None, encryption_file: None, obstacle }
+            }
             CaptureVerdict::Captured => {
                 // A joining node needs the keys and settings as they are at the time of the apply.
                 // Without all nodes, it gets those of the state, which the others had at plan time.
@@ -527,6 +556,7 @@ pub(super) fn check(config: &Value) -> Result<(), Refusal> {
             Names::<DeclaredAttrs>::cluster_configuration,
             Names::<DeclaredAttrs>::kubelet_configuration,
             Names::<DeclaredAttrs>::control_plane_files,
+            rotation::INPUT,
         ];
         let mut given: Vec<&str> = settings.into_iter().filter(|name| is_set(name)).collect();
         if !DeclaredAttrs::of(config).skip_phases().unwrap_or_default().is_empty() {

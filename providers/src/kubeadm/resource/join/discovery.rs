@@ -42,23 +42,8 @@ impl DiscoveryFile {
         now: i64,
     ) -> Result<DiscoveryFile, Box<dyn std::error::Error>> {
         let now = OffsetDateTime::from_unix_timestamp(now)?;
-        let authority = authority(keys, now)?;
-
+        let (certificate_pem, key) = issue_to_node(keys, name, now, LIFETIME)?;
         let user = user_of(name);
-        let template = Template {
-            subject: subject_of(name)?,
-            alt_names: Vec::new(),
-            uses: vec![ExtendedUse::ClientAuth],
-        };
-        let request = LeafRequest {
-            profile: Profile::Custom(template),
-            serial: random_serial()?,
-            now,
-            lifetime: LIFETIME,
-        };
-        let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256)?;
-        let certificate_pem = authority.issue(&request, &key)?.to_pem();
-
         let cluster = json!({
             "server": server_url(endpoint),
             "certificate-authority-data": BASE64_STANDARD.encode(pki_file(keys, CA)?),
@@ -77,6 +62,24 @@ impl DiscoveryFile {
         });
         Ok(DiscoveryFile { text: yaml::document(&kubeconfig).into(), certificate_pem })
     }
+}
+
+/// Issues the client certificate of the node `name` as PEM, for a new key.
+pub(crate) fn issue_to_node(
+    keys: &ControlPlaneKeys,
+    name: &str,
+    now: OffsetDateTime,
+    lifetime: Duration,
+) -> Result<(String, PrivateKey), Box<dyn std::error::Error>> {
+    let template = Template {
+        subject: subject_of(name)?,
+        alt_names: Vec::new(),
+        uses: vec![ExtendedUse::ClientAuth],
+    };
+    let request =
+        LeafRequest { profile: Profile::Custom(template), serial: random_serial()?, now, lifetime };
+    let key = PrivateKey::generate(KeyAlgorithm::EcdsaP256)?;
+    Ok((authority(keys, now)?.issue(&request, &key)?.to_pem(), key))
 }
 
 /// Returns the cluster's CA among its `keys`.

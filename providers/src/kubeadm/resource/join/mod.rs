@@ -6,7 +6,7 @@
 //! the declared ones are uploaded first, unless they are untried (`safety/untried_settings.rs`).
 //! That node must already have the etcd CA certificate and its own etcd client certificate.
 
-mod discovery;
+pub(super) mod discovery;
 pub(crate) mod flags_file;
 mod labels;
 mod pod_network;
@@ -34,7 +34,7 @@ use self::labels::LabelDrift;
 use self::registered::Registered;
 use self::rejoin::Rejoin;
 use self::serving::Serving;
-use super::cluster::{self, Captured, ControlPlaneAttrs};
+use super::cluster::{self, Captured, ControlPlaneAttrs, generations};
 use super::readiness::NewNode;
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
@@ -44,12 +44,13 @@ use crate::host::leftovers::KubeadmFiles;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, NodeSettings};
 use crate::kube_formats::taint::Taint;
 use crate::kubeadm::api::response::object_in;
+use crate::kubeadm::api::trust::kubeconfigs::KubeconfigEdit;
 use crate::kubeadm::commands::binaries;
 use crate::kubeadm::commands::node::{self, Options};
 use crate::kubeadm::commands::phases::{Procedure, SkippedPhases};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::emulation::Emulation;
-use crate::kubeadm::spec::keys::{CA, PKI, encryption_destination};
+use crate::kubeadm::spec::keys::{CA, PKI, SIGNING_CA, encryption_destination};
 use crate::kubeadm::spec::kubelet_patch::{KubeletPatch, KubeletPatchAttrs};
 use crate::kubeadm::spec::kubelet_version::{KubeletVersionAttrs, pinned_version};
 use crate::kubeadm::spec::node_host::{NodeHost, runs_kubernetes};
@@ -299,12 +300,8 @@ impl Resource for KubeadmJoin {
 
     fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
         let node = JoinAttrs::of(object);
-        let record = |pem: String| {
-            let info = Certificate::from_pem(&pem).ok()?.info().ok()?;
-            Some(pki::record(addr.instance().to_string(), &info, &pem, &pem))
-        };
         let issued = node.join_certificate_pem().into_iter().chain(node.serving_certificate_pem());
-        issued.filter_map(record).collect()
+        issued.filter_map(|pem| record_of(addr, &pem)).collect()
     }
 
     fn recorded_config(
@@ -357,7 +354,7 @@ impl Resource for KubeadmJoin {
             ),
             patches: KubeletPatch::of(&after)?.directory(),
         };
-        let mut files = capture.keys.files();
+        let mut files = capture.keys.files_of_node();
         files.insert(discovery::PATH.into(), discovery.text);
         files.extend(Declared::of(cluster_object)?.texts());
         files.extend(cluster::encryption::file_for(&steps, cluster_object, env)?);
@@ -380,6 +377,12 @@ impl Resource for KubeadmJoin {
             attrs::with(&after, [JoinAttrs::join_certificate_pem(discovery.certificate_pem + &ca)]);
         Ok(Realized { after, steps })
     }
+}
+
+/// Describes a certificate of a node for the state. `pem` has its CA after it.
+pub(super) fn record_of(addr: &InstanceAddr, pem: &str) -> Option<IssuedCertificate> {
+    let info = Certificate::from_pem(pem).ok()?.info().ok()?;
+    Some(pki::record(addr.instance().to_string(), &info, pem, pem))
 }
 
 /// The waits for the registration of a node.
@@ -561,7 +564,8 @@ impl JoinAttrs {
             )));
         }
         let encryption_file = declared.managed_encryption_file().or(joining.encryption_file);
-        let keys = PKI.map(str::to_owned).into_iter().chain(encryption_file);
+        let signer = declared.has_two_generations().then_some(SIGNING_CA);
+        let keys = PKI.into_iter().chain(signer).map(str::to_owned).chain(encryption_file);
         Ok(keys.chain(declared.files.into_keys()).chain(declared.captured_files).collect())
     }
 
@@ -616,6 +620,10 @@ impl JoinAttrs {
         if is_control_plane {
             steps.push(node::command(host, &["rm", "-rf", paths::INIT_CONFIG]));
         }
+        // The machine may have been a node before a rotation, and kubeadm keeps the files it finds.
+        if was_node && generations::owns_keys(cluster_of(request.config)) {
+            steps.push(node::remove_certificates(host));
+        }
         for path in keys {
             steps.push(node::write(host, path, Content::Unknown));
         }
@@ -625,6 +633,12 @@ impl JoinAttrs {
         }
         steps.push(node::write(host, JOIN_CONFIG, Content::Unknown));
         steps.push(node::write(host, discovery::PATH, Content::Unknown));
+        // With one CA in its admin.conf, the join could not reach an API server that has the other.
+        if keys.iter().any(|path| path == SIGNING_CA) {
+            let phase = ["kubeadm", "join", "phase", "control-plane-prepare", "kubeconfig"];
+            steps.push(node::command(host, &[&phase[..], &["--config", JOIN_CONFIG]].concat()));
+            steps.push(KubeconfigEdit::OF_CAS.step(host));
+        }
         steps.push(node::enable_kubelet(host));
         let has_leftovers = is_retry || rejoin.is_some();
         let skipped = SkippedPhases::of(cluster_of(request.config)).in_procedure(Procedure::Join);

@@ -46,7 +46,7 @@ impl KeyInstallation {
     }
 }
 
-fn cluster_of(config: &Value) -> &Value {
+pub(super) fn cluster_of(config: &Value) -> &Value {
     config.attr(Names::<NodeAttrs>::cluster).unwrap_or(&Value::NULL)
 }
 

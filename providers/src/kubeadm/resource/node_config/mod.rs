@@ -12,6 +12,7 @@
 pub(crate) mod config_file;
 mod encryption;
 pub(crate) mod installation;
+mod keys;
 mod plan;
 pub(crate) mod soak;
 mod steps;
@@ -23,17 +24,19 @@ pub(crate) mod waits;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
+use quorate_engine::addr::InstanceAddr;
 use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::schema::Schema;
 use quorate_engine::provider::{
-    DestroyRequest, Env, PlanRequest, Planned, RealizeRequest, Realized, Refusal, Resource, Seen,
+    DestroyRequest, Env, IssuedCertificate, PlanRequest, Planned, RealizeRequest, Realized,
+    Refusal, Resource, Seen,
 };
 use quorate_engine::value::Value;
 use quorate_engine::world::{Ask, Reply, Step};
 use quorate_transport::script::is_set_by_kubelet_flag;
 
 use self::versions::WantedVersions;
-use super::join::RENEW_ONLY;
+use super::join::{self, RENEW_ONLY};
 use crate::attrs::host::ManagedHost;
 use crate::attrs::typed::{Given, Names, attributes};
 use crate::kube_formats::pod::loopback_client_url;
@@ -49,6 +52,7 @@ use crate::kubeadm::spec::kubelet_version::{self, KubeletVersionAttrs};
 use crate::kubeadm::spec::node_host::runs_kubernetes;
 use crate::kubeadm::spec::pool::PoolAttrs;
 use crate::kubeadm::spec::registration::KubeletFlags;
+use crate::kubeadm::spec::rotation::AuthorityAttrs;
 use crate::kubeadm::turn::order::{NodeAttempt, Precedence};
 use crate::{attrs, import_id, rules};
 
@@ -79,7 +83,7 @@ attributes! {
         /// The `kubelet_flags` of the node's `kubeadm_join`. As in the kubelet, they take
         /// precedence over `kubelet_configuration`.
         optional kubelet_flags: Option<KubeletFlags> [write_only()] = None,
-        /// The `kubeadm_cluster`, which has the secrets of any declared encryption keys.
+        /// The `kubeadm_cluster`, which has any declared encryption keys, and any rotated keys.
         optional cluster: Given<Option<Value>> [write_only().may_be_sensitive()] = None,
         /// What undoes the changes that were made outside of Quorate, by the part that they affect.
         computed drift: Option<BTreeMap<String, Vec<String>>>,
@@ -87,6 +91,8 @@ attributes! {
         computed running: Option<RunningNode> [bookkeeping()],
         /// While the node is `stacked`, `etcd.local` of kubeadm's ConfigMap, as JSON.
         computed local_etcd: Option<String> [bookkeeping()],
+        /// The client certificate that a rotation has last given the kubelet, and the CAs after it.
+        computed kubelet_certificate_pem: Option<String> [bookkeeping()],
         /// What the refresh has found.
         computed condition: Option<NodeCondition> [volatile()],
         /// The configured settings as JSON, which a refresh has kubeadm check.
@@ -160,6 +166,7 @@ static SCHEMA: LazyLock<Schema> = LazyLock::new(|| {
         [
             NodeAttrs::schema(),
             DeclaredAttrs::schema(),
+            AuthorityAttrs::schema(),
             EmulationAttrs::schema(),
             KubeletPatchAttrs::schema(),
             KubeletVersionAttrs::schema(),
@@ -245,7 +252,13 @@ impl Resource for KubeadmNode {
     fn realize(&self, request: RealizeRequest, env: &dyn Env) -> Result<Realized, Refusal> {
         let Planned { after, mut steps, .. } = request.planned;
         encryption::fill(&mut steps, &request.config, env)?;
+        let after = keys::realize(after, &mut steps, &request.config, env)?;
         Ok(Realized { after, steps })
+    }
+
+    fn certificates(&self, addr: &InstanceAddr, object: &Value) -> Vec<IssuedCertificate> {
+        let issued = NodeAttrs::of(object).kubelet_certificate_pem();
+        issued.into_iter().filter_map(|pem| join::record_of(addr, &pem)).collect()
     }
 
     /// `kubeadm_join` removes the node. Its components read the declared files until then, so
@@ -283,6 +296,7 @@ fn check_settings(config: &Value) -> Result<(), Refusal> {
     check_pinned_version(config)?;
     let minor = WantedVersions::of(config).and_then(|wanted| minor_of(wanted.kubelet()));
     Declared::of(config)?.check_kubelet_patch(minor)?;
+    keys::check(config)?;
     encryption::check(config)
 }
 

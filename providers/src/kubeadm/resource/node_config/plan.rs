@@ -9,6 +9,7 @@ use quorate_engine::value::Value;
 use time::{Duration, OffsetDateTime};
 
 use super::encryption::{self, KeyInstallation};
+use super::keys::{self, KeyUpdate};
 use super::soak::{self, Emulations};
 use super::steps::{Procedure, Reconfiguration};
 use super::versions::{self, NodeVersions, WantedVersions};
@@ -21,8 +22,9 @@ use crate::kubeadm::observe::condition::{NodeCondition, RunningNode};
 use crate::kubeadm::observe::drift::{CONFIG_MAPS, NodeDrift, SERVING_CERTIFICATE};
 use crate::kubeadm::observe::other_pods;
 use crate::kubeadm::observe::reading::KUBELET;
+use crate::kubeadm::resource::cluster::generations::ALL_MUST_RESPOND;
 use crate::kubeadm::spec::component::Component;
-use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs};
+use crate::kubeadm::spec::declared::{CERTIFICATE_LIFETIME, Declared, DeclaredAttrs, SIGNER_FIELD};
 use crate::kubeadm::spec::emulation::Emulation;
 use crate::kubeadm::spec::etcd_endpoints;
 use crate::kubeadm::spec::kubelet_version::pinned_version;
@@ -70,6 +72,7 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         NodeAttrs::drift(NodeDrift::new()),
         NodeAttrs::running(running.clone()),
         NodeAttrs::condition(seen.condition()),
+        NodeAttrs::kubelet_certificate_pem(seen.kubelet_certificate_pem()),
         NodeAttrs::queried(None),
     ];
     let mut planned = Planned::new(attrs::with(request.proposed, computed), Vec::new());
@@ -95,6 +98,9 @@ pub(crate) fn plan(request: &PlanRequest<'_>) -> Result<Planned, Refusal> {
         case.yield_to_manual_upgrade(running);
     }
     case.converge(running.as_ref(), &mut planned)?;
+    if planned.held_back.is_some() {
+        return Ok(planned);
+    }
     // `kubeadm/plan/upgrade` adds the steps of an upgrade.
     if !planned.steps.is_empty() || case.awaits_upgrade() {
         planned.steps.push(waits::read_again(&case.node));
@@ -174,6 +180,12 @@ impl NodeCase<'_> {
             *planned = Planned::held_back(self.request, rule);
             return Ok(());
         }
+        // A kubelet could get new tokens from an API server that still has the old key.
+        let is_step = work.key_update.as_ref().is_some_and(|update| !update.is_repair);
+        if is_step && keys::lacks_control_plane_node(self.request) {
+            *planned = Planned::held_back(self.request, ALL_MUST_RESPOND);
+            return Ok(());
+        }
         let procedure = Procedure {
             node: &self.node,
             running,
@@ -195,6 +207,14 @@ impl NodeCase<'_> {
         planned.steps = steps;
         if work.keys.is_some() {
             planned.unseals = encryption::sealed_keys(self.request.config);
+        }
+        if let Some(update) = &work.key_update {
+            planned.unseals = keys::sealed_keys(self.request.config);
+            planned.is_due_renewal = false;
+            if update.reissues {
+                let certificate = [Names::<NodeAttrs>::kubelet_certificate_pem];
+                planned.after = attrs::with_unknown(&planned.after, &SCHEMA, &certificate);
+            }
         }
         planned.rollback = rollback;
         planned.notes = notes;
@@ -242,7 +262,36 @@ impl NodeCase<'_> {
         if !self.condition.is_stopped {
             self.add_renewal(running, &mut work, notes, planned)?;
         }
+        if !self.is_renewal_only {
+            self.add_key_update(&mut work, notes)?;
+        }
         Ok(work)
+    }
+
+    /// Adds a step of a rotation of the cluster's keys, or the repair of the node's key files.
+    fn add_key_update(
+        &self,
+        work: &mut Reconfiguration,
+        notes: &mut Vec<String>,
+    ) -> Result<(), Refusal> {
+        let settings = [&self.recorded, &self.wanted];
+        let found = self.condition.trust.as_ref();
+        let Some(update) = KeyUpdate::of(self.request, &self.node, settings, found)? else {
+            return Ok(());
+        };
+        // A worker needs no kubeadm for it.
+        if self.is_control_plane() && self.condition.obstacle.is_some() {
+            // Like any drift, a repair must not block other changes.
+            return if update.is_repair { Ok(()) } else { self.check_no_obstacle() };
+        }
+        let name = &self.node.node_name;
+        if update.is_repair {
+            notes.push(format!("drift in the CAs or certificates of {name}: replace them"));
+        } else {
+            notes.push("give the nodes the keys of `certificate_authorities`".to_owned());
+        }
+        work.update_keys(update, self.is_control_plane());
+        Ok(())
     }
 
     fn demand(&self, running: Option<&RunningNode>, work: &Reconfiguration) -> NodeDemand {
@@ -366,7 +415,9 @@ impl NodeCase<'_> {
         let before = self.recorded.cluster_fields();
         let after = self.wanted.cluster_fields();
         for path in fields::differing(&before, &after) {
-            add_cluster_field(work, path);
+            if self.is_control_plane() || path != SIGNER_FIELD {
+                add_cluster_field(work, path);
+            }
         }
         if self.recorded.kubelet_fields() != self.wanted.kubelet_fields() {
             work.reconfigure_kubelet();

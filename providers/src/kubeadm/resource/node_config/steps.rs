@@ -19,10 +19,12 @@ use serde_json::{Value as Json, json};
 
 use super::config_file::ConfigFile;
 use super::encryption::KeyInstallation;
+use super::keys::KeyUpdate;
 use super::soak::Emulations;
 use super::waits::{self, OnCrash};
 use super::{NodeAttrs, installation, upgrade_stages};
 use crate::host::{files, unit};
+use crate::kubeadm::api::trust::kubeconfigs::KubeconfigEdit;
 use crate::kubeadm::commands::backup::{self, CHANGE_DIR, UpgradeStage, backup_of};
 use crate::kubeadm::commands::binaries::{self, Binary};
 use crate::kubeadm::commands::node;
@@ -49,6 +51,7 @@ pub(crate) struct Reconfiguration {
     /// The declared files that are written or removed.
     pub files: BTreeSet<String>,
     pub keys: Option<KeyInstallation>,
+    pub key_update: Option<KeyUpdate>,
     /// True if all of kubeadm's certificates are renewed.
     pub renews: bool,
     /// True if the API server gets a certificate with the declared names.
@@ -72,6 +75,16 @@ impl Reconfiguration {
     pub fn install_keys(&mut self, keys: KeyInstallation) {
         self.keys = Some(keys);
         self.restarted.insert(Component::ApiServer);
+    }
+
+    /// No program reads the CAs of its kubeconfig or the keys of the tokens a second time.
+    pub fn update_keys(&mut self, update: KeyUpdate, is_control_plane: bool) {
+        if is_control_plane {
+            self.renews |= update.reissues;
+            self.restarted.extend(Component::ALL);
+        }
+        self.restarts_kubelet = true;
+        self.key_update = Some(update);
     }
 
     pub fn replace_etcd_servers(&mut self, previous: String) {
@@ -190,6 +203,13 @@ impl Procedure<'_> {
     fn change(&self) -> Result<Vec<Step>, Refusal> {
         let host = self.host();
         let mut steps = binaries::activate(host, self.work.installs.as_deref());
+        if let Some(update) = &self.work.key_update {
+            steps.extend(update.write(host));
+            // A control plane node does that after kubeadm has renewed its kubeconfigs.
+            if self.node.address.is_none() {
+                steps.push(update.edit_kubeconfigs(host));
+            }
+        }
         steps.extend(self.change_control_plane()?);
         if self.work.downloads_kubelet_config {
             if let Some(release) = &self.newer_kubeadm {
@@ -224,6 +244,7 @@ impl Procedure<'_> {
         let (mut written, removed): (BTreeSet<String>, _) =
             work.files.iter().cloned().partition(|path| self.wanted.files.contains_key(path));
         written.extend(work.keys.iter().map(|keys| keys.path.clone()));
+        written.extend(work.key_update.iter().flat_map(KeyUpdate::written).map(str::to_owned));
         if work.reissues {
             written.extend(SERVING_PAIR.map(str::to_owned));
         }
@@ -282,6 +303,11 @@ impl Procedure<'_> {
             // With external etcd, `all` leaves out etcd's client certificate, which is Quorate's.
             steps.push(self.kubeadm(&["certs", "renew", "all"]));
         }
+        match &work.key_update {
+            Some(update) => steps.push(update.edit_kubeconfigs(host)),
+            None if work.renews => steps.extend(self.keep_both_cas()),
+            None => {}
+        }
         for &component in &work.restarted {
             if work.regenerated.contains(&component) {
                 steps.push(self.kubeadm(&["init", "phase", "control-plane", component.phase()]));
@@ -309,7 +335,13 @@ impl Procedure<'_> {
         if work.uploads {
             steps.extend(self.upload(self.wanted)?);
         }
+        steps.extend(work.key_update.iter().flat_map(|update| update.after_restart(host)));
         Ok(steps)
+    }
+
+    /// Returns the step that follows a renewal between the steps of a rotation.
+    fn keep_both_cas(&self) -> Option<Step> {
+        self.recorded.has_two_generations().then(|| KubeconfigEdit::OF_CAS.step(self.host()))
     }
 
     /// Restarts a component, with the release that it should run.
@@ -345,6 +377,7 @@ impl Procedure<'_> {
         if self.work.renews && self.have_certificates_expired() {
             steps.extend(self.write_config(self.recorded)?);
             steps.push(self.kubeadm(&["certs", "renew", "all"]));
+            steps.extend(self.keep_both_cas());
         }
         if self.work.installs.is_some() {
             steps.extend(installation::restore(host));
@@ -451,6 +484,10 @@ impl Procedure<'_> {
     }
 
     fn gate_after_kubelet(&self) -> Option<Step> {
+        // Other keys may be why the kubelet did not reach the endpoint.
+        if self.work.key_update.is_some() {
+            return self.gate(&[NodePart::Kubelet, NodePart::Endpoint, NodePart::Node]);
+        }
         // Without the endpoint, the kubelet cannot report.
         if self.excused.contains(&NodePart::Endpoint) {
             return self.gate(&[NodePart::Kubelet]);
@@ -482,6 +519,7 @@ impl Procedure<'_> {
         if let Some(KeyInstallation { path, is_reversible: true, .. }) = &self.work.keys {
             paths.insert(path.clone());
         }
+        paths.extend(self.work.key_update.iter().flat_map(KeyUpdate::changed));
         let may_have_changed_any = self.work.is_resumed && !self.work.restarted.is_empty();
         if may_have_changed_any {
             paths.extend(self.recorded.files.keys().cloned());

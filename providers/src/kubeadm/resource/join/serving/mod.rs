@@ -31,6 +31,7 @@ use crate::host::facts::Facts;
 use crate::host::{steps, unit};
 use crate::kube_formats::version::minor_of;
 use crate::kubeadm::commands::node;
+use crate::kubeadm::resource::cluster::generations::GenerationAttrs;
 use crate::kubeadm::resource::cluster::{self, Captured, ControlPlaneAttrs};
 use crate::kubeadm::spec::declared::Declared;
 use crate::kubeadm::spec::declared_file::secret;
@@ -149,9 +150,18 @@ impl<'a> Serving<'a> {
         if self.sealed_keys().is_none_or(Value::is_null) {
             return;
         }
+        // The state may be outdated, and its CA no longer trusted.
+        if GenerationAttrs::of(self.cluster).node_with_unknown_cas().is_some() {
+            return;
+        }
         let Some(pem) = found_before(request) else { return };
         let Ok(found) = Certificate::bundle(&pem) else { return };
         let Some((own, cas)) = found.split_first() else { return };
+        // During a rotation, the node gets its other files after this one, and then restarts.
+        let signer = GenerationAttrs::of(self.cluster).signing_ca_pem();
+        let signer = signer.and_then(|pem| Certificate::from_pem(&pem).ok());
+        let is_rotated = signer.as_ref().is_some_and(|signer| Some(signer) != cas.first());
+        let cas = signer.as_ref().map_or(cas, slice::from_ref);
         let Some(note) = self.reason_to_issue(own, cas, request.now) else { return };
         let Ok(info) = own.info() else { return };
         let host = &self.node.host;
@@ -167,7 +177,9 @@ impl<'a> Serving<'a> {
         let write = node::write(host, CERTIFICATE, Content::Unknown);
         planned.steps.splice(..0, [Step::on(host, has_key), write]);
         planned.notes.push(note.to_owned());
-        planned.warnings.extend(restart_warning(request.config));
+        if !is_rotated {
+            planned.warnings.extend(restart_warning(request.config));
+        }
         self.mark_as_issued(planned);
         planned.after = attrs::with(&planned.after, [JoinAttrs::found_certificate(pem)]);
     }
