@@ -91,7 +91,8 @@ impl Inner {
             .files
             .keys()
             .filter(|of| of.starts_with("/etc/kubernetes/pki/") && !of.contains("etcd"))
-            .filter(|path| !path.contains("apiserver") && !path.ends_with(".yaml"));
+            .filter(|path| !path.contains("apiserver") && !path.ends_with(".yaml"))
+            .filter(|path| !path.ends_with("ca-signing.crt"));
         let is_captured =
             |path: &&String| captured.as_array().is_some_and(|all| all.contains(&json!(path)));
         let pki = pki.chain(world.files.keys().filter(is_captured));

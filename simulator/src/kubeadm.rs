@@ -15,13 +15,14 @@ use quorate_providers::tls::Certificate;
 use quorate_transport::fake::{FakeFile, World};
 use serde_json::{Value as Json, json};
 
-use super::{Inner, Simulation, kubernetes, upgrade};
+use super::{Inner, Simulation, keys, kubernetes, upgrade};
 
 pub(super) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
-const CA: &str = "/etc/kubernetes/pki/ca.crt";
-const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
-const CLIENT_CERTIFICATES: [&str; 3] = [
+pub(super) const CA: &str = "/etc/kubernetes/pki/ca.crt";
+pub(super) const CA_KEY: &str = "/etc/kubernetes/pki/ca.key";
+pub(super) const SERVING_CERTIFICATE: &str = "/etc/kubernetes/pki/apiserver.crt";
+pub(super) const CLIENT_CERTIFICATES: [&str; 3] = [
     "/etc/kubernetes/admin.conf",
     "/etc/kubernetes/controller-manager.conf",
     "/etc/kubernetes/scheduler.conf",
@@ -75,6 +76,18 @@ impl Config {
         let period = self.settings.cluster["certificateValidityPeriod"].as_str();
         let hours = period.and_then(|period| period.split_once('h')?.0.parse::<i64>().ok());
         now..now + hours.map_or(YEAR, |hours| hours * 3600)
+    }
+
+    fn discovery_file(&self) -> Option<&str> {
+        self.node["discovery"]["file"]["kubeConfigPath"].as_str()
+    }
+
+    /// Returns the CAs of a new node. Those of a discovery file take precedence over `cluster-info`.
+    fn cas(&self, world: &World) -> String {
+        match self.discovery_file() {
+            Some(path) => keys::cas_in(world, path).unwrap(),
+            None => world.text(CA).unwrap_or_default().to_owned(),
+        }
     }
 
     fn address(&self) -> &str {
@@ -328,7 +341,11 @@ impl Inner {
             // A kubelet gives its taints only to a Node object that it creates.
             let keeps_object = self.workload.has_updated_node(name);
             self.kubernetes.forget(host);
-            kubernetes::register(world, name);
+            if command == ["init"] {
+                self.kubernetes.keys.initialize(world);
+            }
+            self.kubernetes.keys.enroll(host, world, name, &config.cas(world));
+            kubernetes::start_kubelet(world);
             write(world, KUBELET_FLAGS, config.kubelet_flags());
             match config.node["nodeRegistration"].get("taints") {
                 _ if keeps_object && command == ["join"] => None,
@@ -341,7 +358,6 @@ impl Inner {
         }
         match command {
             ["init"] => {
-                self.kubernetes.ca = world.text(CA).unwrap_or_default().to_owned();
                 set_up(world, &config, config.validity(now));
                 write_kubelet_config(world, &config.settings.kubelet, config.patches());
             }
@@ -359,9 +375,14 @@ impl Inner {
                 if config.node.get("controlPlane").is_some() {
                     set_up(world, &config, config.validity(now));
                 } else {
-                    write(world, CA, self.kubernetes.ca.clone());
+                    write(world, CA, config.cas(world));
                 }
                 write_kubelet_config(world, &config.settings.kubelet, config.patches());
+            }
+            ["init", "phase", "kubeconfig", "all"] => add_kubeconfigs(world, &config.validity(now)),
+            ["join", "phase", "control-plane-prepare", "kubeconfig"] => {
+                config.settings = self.config_maps.clone().unwrap();
+                add_kubeconfigs(world, &config.validity(now));
             }
             ["init", "phase", "upload-config", "all"] => self.config_maps = Some(config.settings),
             ["init", "phase", "upload-config", "kubeadm"] => {
@@ -374,8 +395,7 @@ impl Inner {
             }
             ["init", "phase", "certs", "apiserver"] => {
                 if world.text(SERVING_CERTIFICATE).is_none() {
-                    let validity = config.validity(now);
-                    world.put_named_certificate(SERVING_CERTIFICATE, validity, config.alt_names());
+                    issue(world, SERVING_CERTIFICATE, config.validity(now), config.alt_names());
                 }
             }
             ["certs", "renew", "all"] => {
@@ -401,7 +421,7 @@ impl Inner {
 
 /// Fails unless a node joins with a certificate for its own name, and for no other group.
 fn assert_may_join(world: &World, config: &Config, name: &str) {
-    let path = config.node["discovery"]["file"]["kubeConfigPath"].as_str().unwrap();
+    let path = config.discovery_file().unwrap();
     let Reply::Value(pem) = world.certificates(path) else { panic!("{path} does not exist") };
     let info = Certificate::from_pem(pem.as_str().unwrap()).unwrap().info().unwrap();
     assert_eq!(info.subject, format!("O=system:nodes, CN=system:node:{name}"));
@@ -413,13 +433,23 @@ fn set_up(world: &mut World, config: &Config, validity: std::ops::Range<i64>) {
         write(world, &manifest_path(name), config.manifest(name, section));
     }
     if world.text(SERVING_CERTIFICATE).is_none() {
-        world.put_named_certificate(SERVING_CERTIFICATE, validity.clone(), config.alt_names());
+        issue(world, SERVING_CERTIFICATE, validity.clone(), config.alt_names());
     }
+    add_kubeconfigs(world, &validity);
+}
+
+fn add_kubeconfigs(world: &mut World, validity: &Range<i64>) {
     for path in CLIENT_CERTIFICATES {
         if world.text(path).is_none() {
-            world.put_certificate(path, validity.clone());
+            issue(world, path, validity.clone(), Vec::new());
         }
     }
+}
+
+/// kubeadm signs with the first CA of a host, and writes only that one into a kubeconfig.
+fn issue(world: &mut World, path: &str, validity: Range<i64>, names: Vec<String>) {
+    let [cas, key] = [CA, CA_KEY].map(|path| world.text(path).unwrap_or_default().to_owned());
+    world.issue_certificate(path, validity, names, [&cas, &key]);
 }
 
 /// Replaces a certificate, if it exists, by one with the same names and another validity.
@@ -427,5 +457,5 @@ fn renew_certificate(world: &mut World, path: &str, validity: Range<i64>) {
     let Reply::Value(pem) = world.certificates(path) else { return };
     let info = Certificate::from_pem(pem.as_str().unwrap()).unwrap().info().unwrap();
     let names = info.alt_names.iter().filter_map(|name| name.split_once(':'));
-    world.put_named_certificate(path, validity, names.map(|(_, name)| name.into()).collect());
+    issue(world, path, validity, names.map(|(_, name)| name.into()).collect());
 }

@@ -14,12 +14,13 @@ use time::format_description::well_known::Rfc3339;
 use tokio::time::Instant;
 
 use super::api_proxy::ApiProxies;
+use super::keys::Keys;
 use super::kube_proxy::KubeProxies;
 use super::kubeadm::{self, KUBELET_CONFIG, crashes, manifest_path};
 use super::objects::Objects;
 use super::{Inner, Simulation, upgrade};
 
-const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
+pub(super) const KUBELET_CONF: &str = "/etc/kubernetes/kubelet.conf";
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 const API_SERVER: &str = "kube-apiserver";
 /// The components and the ports of their probes.
@@ -65,8 +66,7 @@ pub struct Kubernetes {
     /// The minor version that has run without emulation after a soak period, and has stored objects
     /// that an older API server cannot read.
     pub(super) stored_minor: u32,
-    /// The certificate of the cluster's CA, which a joining worker gets.
-    pub(super) ca: String,
+    pub(super) keys: Keys,
     pub(super) objects: Objects,
     pub(super) proxies: ApiProxies,
     pub(super) kube_proxies: KubeProxies,
@@ -138,7 +138,7 @@ impl Kubernetes {
             registration,
             kubelet_starts,
             is_control_plane: world.text("/etc/kubernetes/admin.conf").is_some(),
-            name: name.trim().to_owned(),
+            name: name.split(['\n', '"']).take(1).collect(),
             has_kubelet: has_kubelet(world),
             kubelet_version: upgrade::kubelet_version(world).map(str::to_owned),
 
@@ -216,13 +216,8 @@ impl Kubernetes {
     }
 }
 
-/// Makes a host the node `name`, and starts its kubelet, as `kubeadm init` and `kubeadm join` do.
-pub(super) fn register(world: &mut World, name: &str) {
-    let text = format!(
-        "clusters:\n- cluster:\n    server: https://10.0.0.100:6443\n\
-         users:\n- name: system:node:{name}\n"
-    );
-    kubeadm::write(world, KUBELET_CONF, text);
+/// Starts the kubelet of a new node, as `kubeadm init` and `kubeadm join` do.
+pub(super) fn start_kubelet(world: &mut World) {
     super::kubelet_pki::start(world);
     if let Some(Some(unit)) = world.units.get_mut("kubelet.service") {
         unit.active = "active".to_owned();
@@ -297,7 +292,9 @@ impl Inner {
     }
 
     fn endpoint_answers(&self, from: &str) -> bool {
-        let mut serving = self.api_servers.keys().filter(|host| self.is_served(host));
+        let accepting =
+            self.api_servers.keys().filter(|host| self.kubernetes.keys.connects(from, host));
+        let mut serving = accepting.filter(|host| self.is_served(host));
         let Some(listed) = self.kubernetes.proxies.addresses(from) else {
             return !self.kubernetes.is_endpoint_down && serving.next().is_some();
         };
@@ -336,7 +333,11 @@ impl Inner {
             };
         }
         let (path, parameters) = path.split_once('?').unwrap_or((path, ""));
-        let object = match path.rsplit('/').collect::<Vec<_>>()[..] {
+        let reversed: Vec<&str> = path.rsplit('/').collect();
+        if let Some(object) = self.kubernetes.keys.object(&reversed) {
+            return response(200, &object);
+        }
+        let object = match reversed[..] {
             ["readyz", ..] => Some(json!("ok")),
             ["healthz", "proxy", ..] => Some(json!("ok")),
             ["nodes", ..] => Some(self.page_of_nodes(parameters)),

@@ -16,6 +16,7 @@ mod files;
 mod firewall;
 mod hand_made;
 mod host;
+mod keys;
 mod kube_proxy;
 mod kubeadm;
 pub mod kubelet_pki;
@@ -69,6 +70,7 @@ pub use self::auth::unknown_user_denials;
 pub use self::data::revision;
 pub use self::events::SwappedField;
 pub use self::firewall::{FIREWALL_UNIT, FirewallRules};
+pub use self::keys::{Keys, PublishedCas};
 pub use self::kube_proxy::{KubeProxies, ProxyFault};
 pub use self::kubeadm::ConfigMaps;
 pub use self::kubernetes::Kubernetes;
@@ -388,6 +390,7 @@ impl Inner {
     fn observe_host(&mut self, host: &str, world: &World) {
         self.run_api_server(host, world);
         self.kubernetes.observe(host, world);
+        self.observe_keys(host, world);
         self.run_firewall(host, world);
         let data = world.files.iter().filter(|(path, _)| path.ends_with("/member/id"));
         let text = data.map(|(_, file)| String::from_utf8_lossy(&file.content).into_owned());
@@ -773,6 +776,7 @@ impl ServiceSimulator for Simulation {
             if let Ok(change) = ProxyChange::deserialize(&call["ChangeKubeProxy"]) {
                 return self.change_kube_proxy(&change);
             }
+            self.inner().kubernetes.keys.call(world, call)?;
             let restarted = call["RestartFlannel"].as_str();
             if let Some(node) = restarted.or(call["RestartIfCutOff"]["node"].as_str()) {
                 self.inner().kubernetes.objects.cut_off.remove(node);
@@ -801,6 +805,9 @@ impl ServiceSimulator for Simulation {
         if matches!(&request.change, etcd_api::membership::Change::CompareData(of) if of.snapshot.is_none())
         {
             return Ok(());
+        }
+        if matches!(request.change, etcd_api::membership::Change::DeleteKeys { .. }) {
+            self.inner().kubernetes.keys.delete_config_maps();
         }
         let cert = world.text(&request.credentials.cert_file).unwrap_or_default();
         let is_comparison = matches!(request.change, etcd_api::membership::Change::CompareData(_));

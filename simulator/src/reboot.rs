@@ -32,6 +32,9 @@ impl Inner {
             ["sh", "-c", _, "repair", backups, paths @ ..] => {
                 upgrade::repair(world, backups, paths)
             }
+            ["sh", "-c", _, "remove", paths @ ..] => {
+                world.files.retain(|path, _| !paths.contains(&path.as_str()));
+            }
             ["sh", "-c", _, "serving", name] => super::kubelet_pki::install(world, name),
             _ => {}
         }

@@ -51,6 +51,7 @@ const EXAMPLES: [(&str, &str); 29] = examples![
     "kubeadm_join",
     "kubeadm_node",
     "kubelet_dropin",
+    "kubernetes_key_rotation",
     "kubernetes_manifest",
     "kubernetes_user",
     "pki_ca",

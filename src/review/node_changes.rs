@@ -10,6 +10,7 @@ use quorate_engine::provider::machines::{
 use quorate_engine::world::ReleaseSwitch;
 use quorate_providers::builtin_block::BuiltinBlock;
 use quorate_providers::kubeadm::resource::{cluster, manifest};
+use quorate_providers::kubeadm::spec::rotation;
 
 use super::access::is_routine;
 use super::changes::{Change, ChangeKind, Described, of_settings};
@@ -233,7 +234,9 @@ fn notes(objects: &[&PlannedObject]) -> Vec<Described> {
     for object in objects.iter().filter(|object| has_notes_in_summary(object)) {
         for note in object.change.planned().into_iter().flat_map(|planned| &planned.notes) {
             if shown.insert(note) {
-                lines.push((ChangeKind::Reconfigure, as_sentence(note)));
+                let is_step = note.starts_with(rotation::HEADLINE);
+                let kind = if is_step { ChangeKind::RotateCa } else { ChangeKind::Reconfigure };
+                lines.push((kind, as_sentence(note)));
             }
         }
     }

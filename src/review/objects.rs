@@ -3,6 +3,7 @@
 use quorate_engine::addr::ModuleInstance;
 use quorate_engine::plan::{Change, Drift, PlannedObject};
 use quorate_engine::value::Value;
+use quorate_providers::kubeadm::resource::cluster::generations::LastStep;
 
 use super::resource_type::ResourceType;
 use super::schemas::{is_member, schema};
@@ -49,8 +50,17 @@ pub fn is_kubeadm(object: &PlannedObject) -> bool {
 
 /// Returns true if the summary lists the notes of an object as changes.
 pub fn has_notes_in_summary(object: &PlannedObject) -> bool {
-    use ResourceType::{KubeProxy, KubernetesManifest};
-    is_kubeadm(object) || matches!(ResourceType::of(&object.addr), KubeProxy | KubernetesManifest)
+    use ResourceType::{KubeProxy, KubernetesKeyRotation, KubernetesManifest};
+    let own = ResourceType::of(&object.addr);
+    is_kubeadm(object) || matches!(own, KubeProxy | KubernetesKeyRotation | KubernetesManifest)
+}
+
+/// Returns the step of a rotation of the Kubernetes keys that the change of an object begins.
+pub fn begun_rotation_step(object: &PlannedObject) -> Option<LastStep> {
+    if ResourceType::of(&object.addr) != ResourceType::KubeadmCluster {
+        return None;
+    }
+    LastStep::begun_by(object.change.before()?, object.change.after()?)
 }
 
 /// Returns the drift that a plan reports as a change outside of Quorate.

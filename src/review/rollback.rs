@@ -18,12 +18,13 @@ use quorate_providers::etcd::EtcdRelease;
 use quorate_providers::kube_formats::taint::Taint;
 use quorate_providers::kube_formats::version::minor_of;
 use quorate_providers::kubeadm::resource::user::User;
+use quorate_providers::kubeadm::spec::rotation::RotationStep;
 use serde::Serialize;
 
 use super::access::{Access, AccessKind, is_routine};
 use super::changes::ChangeKind;
 use super::member_release::{converts, releases};
-use super::objects::{host_of, is_member_or_node, previous};
+use super::objects::{begun_rotation_step, host_of, is_member_or_node, previous};
 use super::resource_type::ResourceType;
 use super::schemas::is_member;
 use super::settings::{Comparison, Setting};
@@ -96,6 +97,7 @@ impl Rollback {
         review.nodes();
         for object in plan.objects.iter().filter(|object| !object.is_unchanged()) {
             review.membership(object);
+            review.key_rotation(object);
         }
         let moving = joining_or_leaving_hosts(plan);
         for comparison in comparisons {
@@ -288,6 +290,18 @@ impl Review<'_> {
         }
         if ca_rotation::changes_bundle(old, new) {
             self.verdicts.prove_if(ca_rotation::keeps_all_cas(old, new), "this change of CAs");
+        }
+    }
+
+    fn key_rotation(&mut self, object: &PlannedObject) {
+        match begun_rotation_step(object).map(|begun| begun.step) {
+            Some(RotationStep::Trust | RotationStep::Sign) => {
+                self.verdicts.has_proven_change = true;
+            }
+            Some(RotationStep::Remove) => {
+                self.verdicts.forbid(None, "Kubernetes never trusts removed keys again");
+            }
+            None => {}
         }
     }
 

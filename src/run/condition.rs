@@ -16,6 +16,8 @@ use quorate_engine::world::timeout::scaled;
 use quorate_engine::world::{Host, WorldError};
 use quorate_operations::health::report::report_on_nodes;
 use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::resource::key_rotation;
 use quorate_providers::kubeadm::status::Kubernetes;
 use quorate_transport::Hosts;
 
@@ -233,6 +235,11 @@ pub fn rotations(state: &State) -> Vec<Help> {
         } else {
             lines.push(help!("CA rotation: a step is unfinished. Run `{}`.", Quorate::Apply));
         }
+    }
+    let ends = state.objects_of(&[key_rotation::KIND], &registry);
+    for (addr, cluster) in state.objects_of(&[CLUSTER], &registry) {
+        let end = ends.iter().find(|(other, _)| other.module == addr.module);
+        lines.extend(key_rotation::next_step(&cluster, end.map(|(_, object)| object)));
     }
     lines
 }

@@ -118,6 +118,12 @@ async fn assert_reverts(base: &[Edit], changes: &[&[Edit]]) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn first_two_steps_of_a_rotation_of_the_kubernetes_keys() {
+    const FIRST: &str = "certificate_authorities = [\"kubernetes-ca\", \"new\"]\nencryption_keys";
+    assert_reverts(&[], &[&[("encryption_keys", FIRST)]]).await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn settings_and_versions_of_etcd() {
     let changes: [&[Edit]; 9] = [
         &[(ETCD_INPUT, "extra_args = { log-level = \"warn\" }\nkey_algorithm ")],

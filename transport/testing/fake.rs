@@ -6,6 +6,8 @@
 mod fake_certificates;
 mod fake_programs;
 
+pub use self::fake_certificates::ANY_TIME;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

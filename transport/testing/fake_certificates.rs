@@ -11,23 +11,38 @@ use time::OffsetDateTime;
 use super::{FakeFile, World};
 
 const EMBEDDED: &str = "client-certificate-data:";
+/// A validity that no test leaves, in Unix times.
+pub const ANY_TIME: Range<i64> = 0..50_000_000_000;
 
 impl World {
     /// Writes a self-signed certificate that is valid between two Unix times, in the format that
     /// kubeadm or the kubelet use for `path`: a `.conf` is a kubeconfig, and a `.pem` has the key.
     pub fn put_certificate(&mut self, path: &str, validity: Range<i64>) {
-        self.put_named_certificate(path, validity, Vec::new());
+        self.issue_certificate(path, validity, Vec::new(), ["", ""]);
     }
 
-    /// Like [`World::put_certificate`], with alternative names.
-    pub fn put_named_certificate(&mut self, path: &str, validity: Range<i64>, names: Vec<String>) {
+    /// Like [`World::put_certificate`], with alternative names, and from the first of the `cas`.
+    /// It is self-signed if those are placeholders.
+    pub fn issue_certificate(
+        &mut self,
+        path: &str,
+        validity: Range<i64>,
+        names: Vec<String>,
+        [cas, ca_key]: [&str; 2],
+    ) {
         let key = rcgen::KeyPair::generate().unwrap();
         let mut params = rcgen::CertificateParams::new(names).unwrap();
         params.not_before = OffsetDateTime::from_unix_timestamp(validity.start).unwrap();
         params.not_after = OffsetDateTime::from_unix_timestamp(validity.end).unwrap();
-        let certificate = params.self_signed(&key).unwrap().pem();
+        let issuer = rcgen::KeyPair::from_pem(ca_key)
+            .and_then(|ca_key| rcgen::Issuer::from_ca_cert_pem(cas, ca_key));
+        let certificate = match &issuer {
+            Ok(issuer) => params.signed_by(&key, issuer).unwrap().pem(),
+            Err(_) => params.self_signed(&key).unwrap().pem(),
+        };
+        let ca = pem::parse(cas).map_or_else(|_| certificate.clone(), |ca| pem::encode(&ca));
         let text = match path.rsplit('.').next() {
-            Some("conf") => kubeconfig(&certificate, &key.serialize_pem()),
+            Some("conf") => kubeconfig(&ca, &certificate, &key.serialize_pem()),
             Some("pem") => certificate + &key.serialize_pem(),
             _ => certificate,
         };
@@ -43,6 +58,7 @@ impl World {
         for name in ["ca", "front-proxy-ca"] {
             let key = rcgen::KeyPair::generate().unwrap();
             let mut params = rcgen::CertificateParams::default();
+            params.distinguished_name.push(rcgen::DnType::CommonName, name);
             params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
             params.key_usages = vec![rcgen::KeyUsagePurpose::KeyCertSign];
             self.put_missing_key(&format!("{name}.crt"), &params.self_signed(&key).unwrap().pem());
@@ -75,13 +91,14 @@ impl World {
     }
 }
 
-fn kubeconfig(certificate: &str, key: &str) -> String {
+fn kubeconfig(ca: &str, certificate: &str, key: &str) -> String {
+    let ca = BASE64_STANDARD.encode(ca);
     let certificate = BASE64_STANDARD.encode(certificate);
     let key = BASE64_STANDARD.encode(key);
     format!(
         "clusters:
 - cluster:
-    certificate-authority-data: {certificate}
+    certificate-authority-data: {ca}
     server: https://10.0.0.100:6443
   name: kubernetes
 users:

@@ -137,6 +137,10 @@ fn remediation(cluster: &Kubernetes, node: &ReportedNode, certificate: &NodeCert
             path = certificate.file.path,
         )
         .into(),
+        Renewal::Manual if cluster.is_managed => {
+            "Rotate the keys before then, with `certificate_authorities`: see docs/rotate-keys.md"
+                .into()
+        }
         Renewal::Manual => help!(
             "Follow \"Manual Rotation of CA Certificates\" in the Kubernetes documentation, and \
              then run `{}`.",

@@ -35,9 +35,10 @@ const IDS: [(&str, &str); 14] = [
 ];
 
 /// The types that the tests of all other types do not import. Some need no import.
-const NOT_IMPORTED: [&str; 8] = [
+const NOT_IMPORTED: [&str; 9] = [
     "container_runtime",
     "kube_proxy",
+    "kubernetes_key_rotation",
     "kubernetes_manifest",
     "kubernetes_user",
     "pki_ca",

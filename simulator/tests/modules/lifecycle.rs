@@ -93,6 +93,10 @@ pub(crate) fn hcl(revision: u32) -> String {
           metrics_bind_address = "0.0.0.0:900{revision}"
           nodes                = {{ cp = data.host.fake }}
         }}
+        resource "kubernetes_key_rotation" "this" {{
+          cluster = kubeadm_cluster.this
+          nodes   = {{ cp = data.host.fake }}
+        }}
         resource "kubernetes_user" "ada" {{
           name         = "ada"
           cluster_role = {revision} == 1 ? "view" : "edit"
@@ -200,7 +204,7 @@ fn host_contents(host: &Fake) -> (BTreeMap<String, String>, BTreeSet<String>, St
     let files = world.files.iter().filter(|(path, _)| !path.starts_with("/var/lib/etcd"));
     let files = files.map(|(path, file)| {
         let random = path.ends_with(".key")
-            || path.ends_with(".crt")
+            || [".crt", ".pem", ".pub"].iter().any(|ending| path.ends_with(ending))
             || path.starts_with("/etc/kubernetes/") && path.ends_with(".conf");
         let content = if random { "".into() } else { String::from_utf8_lossy(&file.content) };
         // A repeated `kubeadm init` restarts the components, with a label in their manifests.

@@ -6,10 +6,12 @@
 //! [`many_workers`] are counted.
 
 mod certificates;
+mod copied_keys;
 mod firewall;
 mod hosts;
 mod imported_names;
 mod initial;
+mod key_rotation;
 mod listeners;
 mod manifests;
 mod many_workers;
@@ -229,6 +231,7 @@ fn of_object(plan: &Plan, comparison: &Comparison<'_>) -> Vec<Access> {
         let description = "The recipients of the state can decrypt the keys of Kubernetes";
         all.push(Access::grant(AccessKind::StateRecipient, description));
     }
+    all.extend(key_rotation::access(comparison.object));
     all.extend(firewall::access(plan, comparison));
     all.extend(certificates::trusted_cas(comparison));
     all.extend(certificates::new_holder(plan, comparison));

@@ -1,13 +1,11 @@
 //! Describes who can decrypt and sign the state, and what a removed recipient keeps.
 
-use quorate_engine::addr::InstanceAddr;
 use quorate_engine::plan::{Plan, StateAccess};
 use quorate_engine::state::RecipientChange;
-use quorate_operations::backup::bucket::Bucket;
 
+use super::copied_keys::kept_after_removal;
 use super::{Access, AccessKind};
 use crate::files::names::KEY_FILE;
-use crate::review::resource_type::ResourceType;
 
 /// Returns the entries of the row `Access` that concern the state.
 pub fn access(plan: &Plan) -> Vec<Access> {
@@ -28,29 +26,6 @@ pub fn access(plan: &Plan) -> Vec<Access> {
     }
     entries.extend(signing_keys(&plan.state_access));
     entries
-}
-
-fn kept_after_removal(plan: &Plan) -> Vec<String> {
-    let StateAccess { exposed_keys, exposed_values, .. } = &plan.state_access;
-    let mut kept: Vec<String> = exposed_keys.iter().map(kept_keys).collect();
-    if !exposed_values.is_empty() {
-        let blocks: Vec<&str> = exposed_values.iter().map(String::as_str).collect();
-        kept.push(format!("the sensitive values in {} until you change them", blocks.join(", ")));
-    }
-    for bucket in plan.objects.iter().filter_map(|object| Bucket::of(object.change.before()?)) {
-        kept.push(format!("the backups in {} that were encrypted for them", bucket.url()));
-    }
-    kept.push("any access to SSH, Git and the backend until you remove it there".to_owned());
-    kept
-}
-
-fn kept_keys(addr: &InstanceAddr) -> String {
-    if ResourceType::of(addr) == ResourceType::KubeadmCluster {
-        return format!(
-            "the Kubernetes keys of {addr}, and stay administrators until you replace that cluster"
-        );
-    }
-    format!("the private key of {addr} until you rotate the CA")
 }
 
 /// The keys are not printed. They tell a reviewer nothing, and differ in every cluster.
@@ -89,7 +64,8 @@ mod tests {
         plan.state_access = state_access::of(&plan, &state, &Settings::default(), None);
 
         let lines: Vec<String> = access(&plan).iter().map(Access::line).collect();
-        let line = lines.iter().find(|line| line.contains("keep the Kubernetes keys")).unwrap();
-        assert!(line.ends_with("until you replace that cluster"), "{line}");
+        assert!(lines[1].contains("Remove that first"), "{lines:#?}");
+        assert!(lines.iter().any(|line| line.contains("stay administrators")), "{lines:#?}");
+        assert!(lines.iter().any(|line| line.contains("No rotation removes that")), "{lines:#?}");
     }
 }

@@ -118,6 +118,8 @@ pub fn is_derived(comparison: &Comparison<'_>, setting: &Setting, members: &Memb
         (SystemdService | ContainerRuntime, "restart_on" | "reload_on") => true,
         // `access::resources` names each object that a step applies.
         (KubernetesManifest, _) => true,
+        // `access::key_rotation` describes each step, which the nodes only follow.
+        (KubeadmCluster | KubeadmNode, "certificate_authorities") => true,
         // `access::users` describes each user as a whole.
         (KubernetesUser, _) => true,
         (ContainerRuntime, "containerd" | "runc" | "cni_plugins") => {

@@ -35,7 +35,7 @@ use crate::kubeadm::api::trust::proof::{Presented, Proof, Server, TokenSubject};
 use crate::kubeadm::api::trust::{Published, TrustQuery};
 use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::spec::paths::KUBELET;
-use crate::kubeadm::spec::rotation::{INPUT, RotationStep, names_of};
+use crate::kubeadm::spec::rotation::{HEADLINE, INPUT, RotationStep, names_of};
 use crate::kubeadm::turn::restart;
 use crate::{attrs, import_id};
 
@@ -359,7 +359,7 @@ pub(crate) fn is_finished(cluster: &Value, rotation: Option<&Value>) -> bool {
 /// Says what comes next in the rotation of a `kubeadm_cluster`, if one is in progress.
 pub fn next_step(cluster: &Value, rotation: Option<&Value>) -> Option<Help> {
     let LastStep { step, .. } = LastStep::of(cluster)?;
-    let lead = format!("Kubernetes CA rotation: step {} of 3", step.number());
+    let lead = format!("{HEADLINE}: step {} of 3", step.number());
     if !is_finished(cluster, rotation) {
         return Some(help!("{lead} is unfinished. Run `{}`.", Quorate::Apply));
     }

@@ -175,7 +175,7 @@ impl Declared {
     pub fn own_key_file(&self) -> Option<String> {
         let is_own = |(path, value): &(String, String)| {
             let name = path.rsplit('.').next().unwrap_or_default();
-            rotation::names_key_file(name) && !rotation::is_rotated_file(value)
+            rotation::names_own_key_file(name, value)
         };
         let mut fields = self.cluster_fields().into_iter().chain(self.kubelet_fields());
         fields.find(is_own).map(|(path, _)| path)

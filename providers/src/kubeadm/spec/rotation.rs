@@ -18,6 +18,8 @@ use crate::attrs::typed::{Names, attributes};
 pub const INPUT: &str = Names::<AuthorityAttrs>::certificate_authorities;
 /// The name of the keys with which a cluster starts.
 pub const DEFAULT_NAME: &str = "kubernetes-ca";
+/// The first words of each line about a step.
+pub const HEADLINE: &str = "Kubernetes CA rotation";
 /// A name becomes a part of a CA's common name, which has at most 64 characters.
 const MAX_NAME_LEN: usize = 48;
 
@@ -96,7 +98,7 @@ impl RotationStep {
                 format!("reject all certificates and tokens from {}", name(before.last()))
             }
         };
-        format!("Kubernetes CA rotation, step {} of 3: {what}", self.number())
+        format!("{HEADLINE}, step {} of 3: {what}", self.number())
     }
 }
 
@@ -135,12 +137,14 @@ pub fn apply_first(error: Diagnostic, current: &[String], then: &str) -> Diagnos
     error.help(help).next(NextStep::ApplyFirst { argument: INPUT, value: current.to_vec() })
 }
 
-/// Returns true for a flag of a component, or a setting of the kubelet, whose file decides which
-/// certificates and tokens are issued or accepted.
-pub(crate) fn names_key_file(name: &str) -> bool {
-    const NAMES: [&str; 9] = [
+/// Returns true if a flag of a component, or a setting of the kubelet, names a file that decides
+/// which certificates and tokens are issued or accepted, and that a rotation would not replace.
+pub(crate) fn names_own_key_file(name: &str, path: &str) -> bool {
+    const NAMES: [&str; 11] = [
         "client-ca-file",
         "clientCAFile",
+        "cluster-signing-cert-file",
+        "cluster-signing-key-file",
         "kubelet-certificate-authority",
         "requestheader-client-ca-file",
         "root-ca-file",
@@ -149,7 +153,11 @@ pub(crate) fn names_key_file(name: &str) -> bool {
         "service-account-signing-endpoint",
         "service-account-signing-key-file",
     ];
-    NAMES.contains(&name) || (name.starts_with("cluster-signing-") && name.ends_with("-file"))
+    if NAMES.contains(&name) {
+        return !is_rotated_file(path);
+    }
+    // The controller manager rejects the flags of single signers beside that for all of them.
+    name.starts_with("cluster-signing-") && name.ends_with("-file")
 }
 
 /// Returns true for a file that a rotation replaces.

@@ -346,7 +346,9 @@ impl Procedure<'_> {
 
     /// Restarts a component, with the release that it should run.
     fn restart(&self, component: Component) -> Step {
-        let mut edit = ManifestEdit::restart(component, &format!("change {}", self.now));
+        // A step of a rotation changes nothing else in most manifests.
+        let occasion = format!("change {} to {:?}", self.now, self.wanted.authorities);
+        let mut edit = ManifestEdit::restart(component, &occasion);
         let next = self.emulations.next(component);
         let switch = self.emulations.switch(component);
         // A manifest that kubeadm has just generated emulates nothing.

@@ -30,6 +30,8 @@ pub(super) struct Desired {
     /// The pool of all workers but worker0. Without it, they are in `workers` too.
     pub pool: Option<Pool>,
     pub encryption_keys: Vec<String>,
+    /// The input `certificate_authorities`.
+    pub authorities: Vec<String>,
     /// The content of containerd's configuration.
     pub runtime: Option<String>,
     /// The pinned version of containerd's package.
@@ -58,6 +60,7 @@ impl Desired {
             max_pods: None,
             pool: None,
             encryption_keys: vec!["key1".to_owned()],
+            authorities: vec!["kubernetes-ca".to_owned()],
             runtime: None,
             runtime_package: None,
         }
@@ -67,6 +70,16 @@ impl Desired {
     pub fn with_batches() -> Desired {
         let pool = Pool { tier: "t0".to_owned(), max_pods: 20, release: None, max_unavailable: 2 };
         Desired { workers: WORKERS[..5].to_vec(), pool: Some(pool), ..Desired::new(true) }
+    }
+
+    /// Returns the configuration of the next step in a rotation of the keys.
+    pub fn next_rotation_step(&self) -> Desired {
+        let authorities = match &self.authorities[..] {
+            [old] => vec![old.clone(), format!("{old}n")],
+            [old, new] if old < new => vec![new.clone(), old.clone()],
+            names => names[..1].to_vec(),
+        };
+        Desired { authorities, ..self.clone() }
     }
 
     pub fn nodes(&self) -> Vec<&'static str> {
@@ -102,6 +115,8 @@ impl Desired {
         };
         edit("\"1.37.3\"", versions);
         edit("[\"key1\"]", format!("{:?}", self.encryption_keys));
+        let authorities = format!("certificate_authorities = {:?}", self.authorities);
+        edit("encryption_keys", format!("{authorities}\nencryption_keys"));
         let with_workers =
             format!("merge(data.host.fake, data.host.worker)\n{}", self.worker_inputs());
         edit("data.host.fake\n  nodes ", format!("{with_workers}\n  nodes "));

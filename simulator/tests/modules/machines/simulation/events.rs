@@ -34,7 +34,7 @@ impl Mishap {
 
 impl Run {
     pub async fn event(&mut self, rng: &mut Rng) -> Result<(), String> {
-        match rng.below(14) {
+        match rng.below(17) {
             0 | 1 => self.change_settings(rng).await,
             2 => self.try_bad_setting(rng).await,
             3 => self.change_runtime(rng).await,
@@ -44,6 +44,7 @@ impl Run {
             9 => self.reboot_all(rng).await,
             10 | 11 => self.replace_node(rng).await,
             12 => self.restore(rng).await,
+            13..=15 => self.rotate_keys(rng).await,
             _ => self.return_lost_machine(rng).await,
         }
     }
@@ -120,7 +121,21 @@ impl Run {
         self.change_to("remove the old key", with(&[&new], &self.desired), rng).await
     }
 
+    /// Takes some steps of a rotation, so that other tasks fall between the steps too.
+    async fn rotate_keys(&mut self, rng: &mut Rng) -> Result<(), String> {
+        if let Some(release) = self.desired.emulating {
+            self.end_soak_period(release, rng).await?;
+        }
+        for _ in 0..=rng.below(3) {
+            self.change_to("rotate the keys", self.desired.next_rotation_step(), rng).await?;
+        }
+        Ok(())
+    }
+
     async fn upgrade(&mut self, rng: &mut Rng) -> Result<(), String> {
+        while self.desired.authorities.len() > 1 {
+            self.change_to("go on rotating", self.desired.next_rotation_step(), rng).await?;
+        }
         if let Some(release) = self.desired.emulating {
             return self.end_soak_period(release, rng).await;
         }
@@ -197,6 +212,8 @@ impl Run {
                 self.cluster.reinstall(name);
             }
         }
+        // The snapshot is from the cluster's first day.
+        self.cluster.simulation.keys(|keys| keys.published = self.first_cas.clone());
         let restored = self.cluster.rebuild_shared(&self.desired.hcl(), &self.lost).await;
         restored.map_err(|errors| format!("a restore failed | {errors}"))?;
         self.cluster.simulation.forget_quorum_losses();

@@ -15,7 +15,7 @@ use crate::machines::shared;
 /// The name of an input, its value in the running cluster, and another value.
 type Input = [&'static str; 3];
 
-const CONTROL_PLANE: [Input; 23] = [
+const CONTROL_PLANE: [Input; 24] = [
     [
         "etcd",
         "module.etcd",
@@ -59,6 +59,7 @@ const CONTROL_PLANE: [Input; 23] = [
     ["users", r#"{ ada = "cluster-admin" }"#, r#"{ ada = "view", bob = "edit" }"#],
     ["kube_proxy_configuration", r#"{ mode = "nftables" }"#, r#"{ mode = "iptables" }"#],
     ["vxlan_firewall", "true", "false"],
+    ["certificate_authorities", r#"["first"]"#, r#"["first", "second"]"#],
     ["encryption_keys", r#"["key1"]"#, r#"["key2"]"#],
     [
         "existing_ca_fingerprints",

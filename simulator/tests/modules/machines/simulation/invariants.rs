@@ -64,6 +64,9 @@ impl Run {
         if let Some(host) = report.api_outages.iter().find(|host| !is_announced(host)) {
             return Err(format!("the last API server stopped unannounced | {host}"));
         }
+        if let Some(lockout) = simulation.keys(|keys| keys.lockouts.pop()) {
+            return Err(format!("a step changed keys that were in use | {lockout}"));
+        }
         if let Some(loss) = simulation.quorum_losses().first() {
             return Err(format!("etcd lost its quorum | {loss}"));
         }
@@ -155,6 +158,7 @@ impl Run {
                 return Err(format!("a package differs | {name} has {:?}", world.packages));
             }
         }
+        self.check_keys()?;
         let mut machines = self.desired.machines.clone();
         machines.sort_unstable();
         if self.cluster.simulation.voters() != machines {

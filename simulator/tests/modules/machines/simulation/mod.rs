@@ -10,6 +10,7 @@ mod desired;
 mod events;
 mod inputs;
 mod invariants;
+mod key_rotation;
 mod lies;
 mod pairs;
 mod run;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorate_engine::diag::Diagnostics;
 use quorate_engine::provider::machines::Disruption;
 use quorate_engine::scope::PlanOptions;
-use quorate_simulator::{App, Placement};
+use quorate_simulator::{App, Placement, PublishedCas};
 
 use super::desired::{Desired, MACHINES, WORKERS};
 use super::invariants::{check_failure, check_refusal};
@@ -32,6 +32,8 @@ pub(super) struct Run {
     pub used: BTreeSet<&'static str>,
     /// The machines that have left the configuration while they were off.
     pub lost: Vec<&'static str>,
+    /// What the ConfigMaps had when the run began.
+    pub first_cas: PublishedCas,
     trace: Trace,
 }
 
@@ -94,11 +96,13 @@ impl Run {
         let (mut bench, fakes, simulation) = fixture.copy();
         bench.latency.pause = Duration::from_secs(2);
         let used = desired.nodes().into_iter().collect();
+        let first_cas = simulation.keys(|keys| keys.published.clone());
         Run {
             cluster: Cluster { bench, fakes, simulation },
             desired,
             used,
             lost: Vec::new(),
+            first_cas,
             trace,
         }
     }
