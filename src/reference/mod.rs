@@ -28,7 +28,7 @@ macro_rules! examples {
 }
 
 /// One example per type. Importable types include an `import` block.
-const EXAMPLES: [(&str, &str); 29] = examples![
+const EXAMPLES: [(&str, &str); 30] = examples![
     "container_runtime",
     "data.cni_plugins_release",
     "data.containerd_release",

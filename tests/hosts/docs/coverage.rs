@@ -8,7 +8,7 @@ use super::configuration;
 use super::page::{self, Action, Block};
 
 /// The pages whose blocks a procedure must execute, unless they are marked `no_run`.
-const COVERED: [&str; 19] = [
+const COVERED: [&str; 20] = [
     "access.md",
     "adopt-kubernetes.md",
     "adopt.md",
@@ -25,6 +25,7 @@ const COVERED: [&str; 19] = [
     "reconfigure-kubernetes.md",
     "reference/hosts.md",
     "restart-and-reboot.md",
+    "rotate-keys.md",
     "self-managed-kubernetes.md",
     "software.md",
     "upgrade-kubernetes.md",

@@ -35,6 +35,7 @@ mod readme_kubernetes;
 mod reconfigured_kubernetes;
 mod recovery;
 mod released_kubernetes;
+mod rotated_kubernetes;
 mod running_apply;
 mod screens;
 mod shared_cluster;
