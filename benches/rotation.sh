@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Rotates the Kubernetes keys of three shared machines and two workers, with Quorate and with a script
-# of Kubernetes' guide (tests/lab/guide-rotation). Each run gets a new cluster without a workload.
+# Rotates the Kubernetes keys of three shared machines and two workers, with Quorate and with a
+# script of Kubernetes' guide (tests/lab/guide-rotation). Each run gets a new cluster.
 # Needs root and the lab (tests/lab/setup). Usage: benches/rotation.sh [RUNS]
 set -- "${1:-1}"
 . "$(dirname "$0")/common.sh"
@@ -14,7 +14,8 @@ once() { "$@" >"$work/run.log" 2>&1 || { cat "$work/run.log" >&2; exit 1; }; }
 before() {
   local machines=(h1=root@10.77.0.11 h2=root@10.77.0.12 h3=root@10.77.0.13)
   once tests/lab/machines up 5
-  once quorate init "${machines[@]/#/-node=}" -worker h4=root@10.77.0.14 -worker h5=root@10.77.0.15 \
+  once quorate init "${machines[@]/#/-node=}" \
+    -worker h4=root@10.77.0.14 -worker h5=root@10.77.0.15 \
     -etcd-mirror="$(tests/lab/mirror)" -kubernetes-version=1.34.3 \
     -kubernetes-mirror="$LAB_DIR/machines/mirror" -runtime-mirror="$LAB_DIR/machines/mirror"
   once quorate apply -auto-approve

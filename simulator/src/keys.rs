@@ -208,10 +208,14 @@ impl Keys {
                 (signer, text(world, "/etc/kubernetes/pki/sa.pub"))
             }
         };
+        // A server keeps what it has while a file is missing.
+        let follow = |path, loaded: fn(&Server) -> &str| {
+            world.text(path).or(previous.as_ref().map(loaded)).unwrap_or_default().to_owned()
+        };
         let server = Server {
-            certificate: text(world, SERVING_CERTIFICATE),
-            client_cas: text(world, CA),
-            front_proxy_cas: text(world, FRONT_PROXY_CA),
+            certificate: follow(SERVING_CERTIFICATE, |server| &server.certificate),
+            client_cas: follow(CA, |server| &server.client_cas),
+            front_proxy_cas: follow(FRONT_PROXY_CA, |server| &server.front_proxy_cas),
             started,
             token_signer,
             token_keys,

@@ -82,7 +82,8 @@ impl Config {
         self.node["discovery"]["file"]["kubeConfigPath"].as_str()
     }
 
-    /// Returns the CAs of a new node. Those of a discovery file take precedence over `cluster-info`.
+    /// Returns the CAs of a new node. Those of a discovery file take precedence over
+    /// `cluster-info`.
     fn cas(&self, world: &World) -> String {
         match self.discovery_file() {
             Some(path) => keys::cas_in(world, path).unwrap(),

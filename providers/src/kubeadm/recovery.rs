@@ -28,6 +28,7 @@ use crate::kubeadm::spec::declared_file::secret;
 use crate::kubeadm::spec::encryption_config::layout::EncryptionKey;
 use crate::kubeadm::spec::keys::{Capture, encryption_destination};
 use crate::kubeadm::spec::paths::{KUBELET_CONF, MANIFEST};
+use crate::kubeadm::spec::rotation;
 use crate::kubeadm::spec::version::release_of;
 
 /// Returns true if a host responds, and kubeadm has not set it up.
@@ -52,7 +53,8 @@ pub async fn api_server_hosts(look: &dyn Look, object: &Value) -> Vec<Host> {
 /// Aggregated API servers and pods follow these ConfigMaps at once, and would trust a removed CA.
 /// Kubernetes creates both kinds again, with the CAs that the nodes have.
 pub fn forget_restored_cas(object: &Value) -> Option<Change> {
-    if !cluster::generations::owns_keys(object) {
+    // A state that was imported after a rotation has only the name that the keys got in it.
+    if !cluster::generations::owns_keys(object) && !rotation::is_declared(object) {
         return None;
     }
     let api_server = Declared::of(object).ok()?.container(Component::ApiServer);

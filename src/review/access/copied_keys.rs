@@ -19,10 +19,8 @@ use crate::review::resource_type::ResourceType;
 /// them the new keys too.
 pub fn kept_after_removal(plan: &Plan) -> Vec<String> {
     let StateAccess { exposed_keys, exposed_values, .. } = &plan.state_access;
-    let mut kept = vec![
-        "any access to SSH, the API, Git and the backend. Remove that first: see docs/rotate-keys.md"
-            .to_owned(),
-    ];
+    let routes = "any access to SSH, the API, Git and the backend";
+    let mut kept = vec![format!("{routes}. Remove that first: see docs/rotate-keys.md")];
     for addr in exposed_keys {
         let object = plan.objects.iter().find(|object| object.addr == *addr);
         match ResourceType::of(addr) {

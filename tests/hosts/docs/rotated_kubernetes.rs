@@ -31,11 +31,17 @@ spec:
       terminationGracePeriodSeconds: 1
       tolerations: [{ operator: Exists }]
       nodeSelector: { caller: "yes" }
-      volumes: [{ name: kubectl, hostPath: { path: /usr/local/bin/kubectl } }]
+      volumes:
+        - { name: kubectl, hostPath: { path: /usr/local/bin/kubectl } }
+        - { name: lib, hostPath: { path: /lib } }
+        - { name: lib64, hostPath: { path: /lib64 } }
       containers:
         - name: caller
           image: lab.test/busybox:1
-          volumeMounts: [{ name: kubectl, mountPath: /kubectl }]
+          volumeMounts:
+            - { name: kubectl, mountPath: /kubectl }
+            - { name: lib, mountPath: /lib, readOnly: true }
+            - { name: lib64, mountPath: /lib64, readOnly: true }
           workingDir: /var/run/secrets/kubernetes.io/serviceaccount
           command:
             - sh
@@ -44,7 +50,8 @@ spec:
               cp ca.crt /ca.crt
               while sleep 2; do
                 /kubectl --server=https://$KUBERNETES_SERVICE_HOST --certificate-authority=/ca.crt \
-                  --token=$(cat token) --request-timeout=5s get --raw /api >/dev/null && echo answered
+                  --token=$(cat token) --request-timeout=5s get --raw /api >/dev/null &&
+                  echo answered
               done
 "#;
 
@@ -155,9 +162,9 @@ fn new_keys_sign_while_a_worker_is_off(cluster: &mut SharedCluster) {
     reader.step(SECTION);
     let refusal = reader.run_expecting("quorate plan", 1);
     println!("{refusal}");
-    assert_contains(&refusal, "rollout restart daemonset/caller deployment/metrics-server");
+    assert_contains(&refusal, "deployment/metrics-server");
     assert!(!refusal.contains("coredns") && !refusal.contains("kube-proxy"), "{refusal}");
-    for command in refusal.lines().filter_map(|line| line.trim().strip_prefix("kubectl -n ")) {
+    for (_, command) in refusal.lines().filter_map(|line| line.split_once("kubectl -n ")) {
         judge::kubectl(&format!("-n {command}"));
     }
     for namespace in ["kube-system", "judge"] {
@@ -167,8 +174,11 @@ fn new_keys_sign_while_a_worker_is_off(cluster: &mut SharedCluster) {
     lab::lab(&["off", "h5"]);
     judge::kubectl("wait node worker1 --for=condition=Ready=Unknown --timeout=120s");
     // An apply that leaves a host out exits with status 3.
-    println!("{}", judge::keeps_serving(|| reader.run_expecting("quorate apply", 3)));
-    lab::lab(&["on", "h5"]);
+    let output = judge::keeps_serving(|| reader.run_expecting("quorate apply", 3));
+    println!("{output}");
+    assert_contains(&output, "step 2 of 3 is done");
+    lab::lab(&["boot", "h5"]);
+    lab::lab(&["ready", "h5"]);
     println!("{}", reader.follow(SECTION));
     assert_callers_kept_working();
     judge::deploy("h1");

@@ -114,7 +114,8 @@ impl NodePlanner<'_> {
             return Ok(());
         };
         let detail = format!(
-            "The previous step {what}, so this one could cut off nodes or pods. Nothing was changed."
+            "The previous step {what}, so this one could cut off nodes or pods. Nothing was \
+             changed."
         );
         let error = Diagnostic::error("Previous step of the rotation is unfinished", detail);
         Err(apply_first(error, &current, ", until the plan is empty"))

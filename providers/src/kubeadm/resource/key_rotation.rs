@@ -217,11 +217,7 @@ impl<'a> RotationCase<'a> {
         match (self.via(), unfinished) {
             (None, _) => {}
             // The restored `cluster-info` has the CAs of its time. All else can wait.
-            (Some(via), _) if self.request.is_part_of_restore => {
-                if GenerationAttrs::of(self.cluster).rotation_steps().is_some() {
-                    planned.steps = publish(via);
-                }
-            }
+            (Some(via), _) if self.request.is_part_of_restore => planned.steps = publish(via),
             (Some(_), Some(_)) if self.nodes.values().any(|host| self.is_missing(host)) => {
                 return Planned::held_back(self.request, ALL_MUST_RESPOND);
             }

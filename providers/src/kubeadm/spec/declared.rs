@@ -155,7 +155,8 @@ impl Declared {
         self.authorities.len() > 1
     }
 
-    /// Adds the [`SIGNER_FIELD`]. As a setting, it reaches joins, rebuilds and the search for drift.
+    /// Adds the [`SIGNER_FIELD`]. As a setting, it reaches joins, rebuilds and the search for
+    /// drift.
     fn add_signer(&mut self) {
         const FLAG: &str = "cluster-signing-cert-file";
         let section = self.cluster.entry(Component::ControllerManager.section());
@@ -170,8 +171,8 @@ impl Declared {
         }
     }
 
-    /// Returns a declared flag or setting that names another file than kubeadm's for a CA or for the
-    /// key of the tokens. A rotation would not reach that file.
+    /// Returns a declared flag or setting that names another file than kubeadm's for a CA or for
+    /// the key of the tokens. A rotation would not reach that file.
     pub fn own_key_file(&self) -> Option<String> {
         let is_own = |(path, value): &(String, String)| {
             let name = path.rsplit('.').next().unwrap_or_default();

@@ -1,9 +1,9 @@
 //! The input `certificate_authorities`, and the three steps in which it may change.
 //! (kubernetes.io: "Manual Rotation of CA Certificates")
 //!
-//! Each name stands for a [generation](super::generations) of keys. All of them are trusted, and the
-//! first one signs. Everything must trust a generation before it signs, and nothing may still have a
-//! certificate or a token from one that is removed. So each change is an apply of its own.
+//! Each name stands for a [generation](super::generations) of keys. All of them are trusted, and
+//! the first one signs. Everything must trust a generation before it signs, and nothing may still
+//! have a certificate or a token from one that is removed. So each change is an apply of its own.
 
 use std::collections::BTreeSet;
 

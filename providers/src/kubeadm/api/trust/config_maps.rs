@@ -1,4 +1,5 @@
-//! The two ConfigMaps that tell others which CAs to trust, and that Kubernetes does not keep current.
+//! The two ConfigMaps that tell others which CAs to trust, and that Kubernetes does not keep
+//! current.
 //!
 //! Aggregated API servers, such as metrics-server, take their client CAs from
 //! `extension-apiserver-authentication`. API servers only ever add to it. (Kubernetes,

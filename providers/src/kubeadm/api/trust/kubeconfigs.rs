@@ -1,7 +1,7 @@
 //! Gives the kubeconfigs of a node all CAs of its `ca.crt`.
 //!
-//! kubeadm writes only the first one into a kubeconfig that it creates or renews. During a rotation,
-//! that file would not trust the API servers that have switched to the other CA.
+//! kubeadm writes only the first one into a kubeconfig that it creates or renews. During a
+//! rotation, that file would not trust the API servers that have switched to the other CA.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use quorate_engine::advice::{Quorate, Scope, help};

@@ -1,7 +1,8 @@
 //! Decides which running pods may have other CAs in memory than the cluster has.
 //!
-//! A pod gets its CAs from the ConfigMap `kube-root-ca.crt` of its namespace, and most programs read
-//! them once. The API records when that ConfigMap last changed, so no clock of the operator's counts.
+//! A pod gets its CAs from the ConfigMap `kube-root-ca.crt` of its namespace, and most programs
+//! read them once. The API records when that ConfigMap last changed, so no clock of the operator's
+//! counts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,7 +99,8 @@ fn seconds(timestamp: &Json) -> Option<i64> {
 /// What decides whether a pod is outdated.
 #[derive(Debug, Default)]
 pub(super) struct CaHistory {
-    /// Since when each namespace has had the CAs of the queried node. One that lacks them is absent.
+    /// Since when each namespace has had the CAs of the queried node. One that lacks them is
+    /// absent.
     pub current_since: BTreeMap<String, i64>,
     /// The nodes whose kubelets report.
     pub nodes_that_are_on: BTreeSet<String>,

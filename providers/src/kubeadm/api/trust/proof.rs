@@ -1,8 +1,8 @@
 //! Proves that a node rejects a certificate and a token from removed keys.
 //!
 //! Both name someone without any rights, so they are worth nothing to a node that keeps them. A
-//! server answers 401 to a token that is merely malformed too. So an API server must also accept the
-//! same claims under the key that signs now.
+//! server answers 401 to a token that is merely malformed too. So an API server must also accept
+//! the same claims under the key that signs now.
 
 use std::error::Error;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

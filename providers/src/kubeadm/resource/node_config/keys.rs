@@ -96,8 +96,8 @@ impl KeyUpdate {
         PKI.into_iter().chain(self.has_two_generations.then_some(SIGNING_CA)).collect()
     }
 
-    /// Returns the files that a rollback puts back. The kubelet keeps a new certificate, because its
-    /// CA is trusted before and after the change.
+    /// Returns the files that a rollback puts back. The kubelet keeps a new certificate, because
+    /// its CA is trusted before and after the change.
     pub fn changed(&self) -> BTreeSet<String> {
         let mut paths = self.written();
         if self.is_control_plane {
@@ -205,7 +205,8 @@ pub(super) fn realize(
     Ok(attrs::with(&after, record))
 }
 
-/// Returns the certificate, and the CAs after it. It lasts as long as one that the kubelet requests.
+/// Returns the certificate, and the CAs after it. It lasts as long as one that the kubelet
+/// requests.
 fn add_kubelet_pair(
     keys: &ControlPlaneKeys,
     name: &str,

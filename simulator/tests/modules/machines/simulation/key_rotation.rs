@@ -289,6 +289,9 @@ async fn rotation_goes_on_after_the_state_was_lost() {
         run.cluster.bench.lose_state();
         Box::pin(run.cluster.bench.import(&run.desired.hcl())).await.unwrap();
         run.converge(&[]).await.unwrap();
+        run.cluster.simulation.keys(|keys| keys.published = run.first_cas.clone());
+        run.cluster.rebuild_shared(&run.desired.hcl(), &[]).await.unwrap();
+        run.check_keys().unwrap();
         run.take_step().await;
     }
 }
