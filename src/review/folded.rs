@@ -293,7 +293,12 @@ pub fn flat_diff(
         Some(elements) => elements.iter().all(|element| one_line(element).is_some()),
         None => side.as_str().is_some_and(is_multi_line),
     });
-    if !is_flat {
+    // Single lines would add and remove the same element, and not show the new order.
+    let is_reordered =
+        old.and_then(Value::elements).zip(new.and_then(Value::elements)).is_some_and(
+            |(old, new)| old.len() == new.len() && new.iter().all(|element| old.contains(element)),
+        );
+    if !is_flat || is_reordered {
         return vec![rows];
     }
     let is_list = sides().all(|side| side.elements().is_some());

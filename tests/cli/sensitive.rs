@@ -22,7 +22,7 @@ const VARIABLE: &str = "variable \"secret\" {\n  type = string\n  sensitive = tr
 /// A configuration with a secret in each attribute of [`ACCEPTED`], except for the CA key,
 /// `member_settings`, which is not stored, and the runtime, which needs downloads.
 const CONFIGURATION: &str = include_str!("configs/sensitive.hcl");
-const ACCEPTED: [&str; 16] = [
+const ACCEPTED: [&str; 17] = [
     "container_runtime.drop_ins",
     "container_runtime.registries",
     "container_runtime.restart_on",
@@ -35,6 +35,7 @@ const ACCEPTED: [&str; 16] = [
     "kubeadm_join.cluster",
     "kubeadm_node.cluster",
     "kubeadm_node.control_plane_files",
+    "kubernetes_key_rotation.cluster",
     "pki_ca.private_key_pem",
     "systemd_service.restart_on",
     "terraform_data.input",

@@ -118,7 +118,7 @@ async fn assert_reverts(base: &[Edit], changes: &[&[Edit]]) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn first_two_steps_of_a_rotation_of_the_kubernetes_keys() {
+async fn first_step_of_a_rotation_of_the_kubernetes_keys() {
     const FIRST: &str = "certificate_authorities = [\"kubernetes-ca\", \"new\"]\nencryption_keys";
     assert_reverts(&[], &[&[("encryption_keys", FIRST)]]).await;
 }

@@ -27,7 +27,7 @@ use crate::attrs::typed::{Given, Names, attributes, stored_as_json};
 use crate::host::{steps, unit};
 use crate::kube_formats::manifest;
 use crate::kubeadm::api::add_ons::DaemonSet;
-use crate::kubeadm::api::drain::decode;
+use crate::kubeadm::api::drain::{decode, first_few};
 use crate::kubeadm::api::request;
 use crate::kubeadm::api::trust::add_ons::AddOnRestart;
 use crate::kubeadm::api::trust::config_maps::PublishCas;
@@ -231,6 +231,7 @@ impl<'a> RotationCase<'a> {
             }
         }
         if planned.steps.iter().any(|step| Proof::of_step(step).is_some()) {
+            planned.notes.push("prove that the nodes reject the old keys, or else fail".to_owned());
             planned.unseals = self.cluster.attr(Names::<Captured>::sealed_keys).cloned();
         }
         let record = [
@@ -362,7 +363,14 @@ pub fn next_step(cluster: &Value, rotation: Option<&Value>) -> Option<Help> {
     let next = match step {
         RotationStep::Trust => "restart your pods, move the new name to the front of",
         RotationStep::Sign => "give people new kubeconfigs, remove the old name from",
-        RotationStep::Remove => return None,
+        RotationStep::Remove => {
+            let workers = first_few(RotationAttrs::of(rotation?).unproven_workers()?);
+            return Some(help!(
+                "{lead} has not reached {workers}, which may still accept the old CA. Bring that \
+                 worker back or remove it, and run `{}`.",
+                Quorate::Apply
+            ));
+        }
     };
     Some(help!("{lead} is done. Next, {next} `{INPUT}`, and run `{}`.", Quorate::Apply))
 }

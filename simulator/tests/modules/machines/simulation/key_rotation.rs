@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use quorate_engine::scope::PlanOptions;
 use quorate_engine::state::Overwrite;
+use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::resource::key_rotation;
 use quorate_providers::tls::bundle;
 use serde_json::json;
 
@@ -13,7 +15,7 @@ use crate::control_plane::read;
 use crate::fixture::Fixture;
 use crate::machines::kills::Kill;
 use crate::machines::{NONE, assert_fails};
-use crate::{sweep, text};
+use crate::{registry_with_builtins, sweep, text};
 
 const CA: &str = "/etc/kubernetes/pki/ca.crt";
 const FRONT_PROXY_CA: &str = "/etc/kubernetes/pki/front-proxy-ca.crt";
@@ -73,6 +75,16 @@ impl Run {
     async fn assert_converged(&self) {
         assert_eq!(self.cluster.bench.plan(&self.desired.hcl()).await.changes, NONE);
         self.check_converged().unwrap();
+    }
+
+    /// Returns what `status` says about the rotation.
+    fn advice(&self) -> String {
+        let (locked, registry) = (self.cluster.bench.lock(), registry_with_builtins());
+        let object = |kind| locked.state().values_of(kind, &registry).remove(0);
+        format!(
+            "{:?}",
+            key_rotation::next_step(&object(CLUSTER), Some(&object(key_rotation::KIND)))
+        )
     }
 
     fn named(&self, names: &[&str]) -> Desired {
@@ -141,6 +153,7 @@ async fn worker_that_misses_steps_holds_up_none_and_catches_up() {
             run.desired = run.desired.next_rotation_step();
             assert_eq!(run.apply_desired().await, Ending::Complete);
         }
+        assert_eq!(run.advice().contains("has not reached worker0"), first + count == 3);
         run.cluster.power_on("worker0");
         let planned = run.cluster.bench.plan(&run.desired.hcl()).await;
         let is_proven = planned.steps.iter().any(|step| step.contains("prove that the kubelet"));
