@@ -167,6 +167,15 @@ impl Keys {
         self.clients.retain(|(of, _), _| of != host);
     }
 
+    /// Returns true if the ConfigMaps have all that a host would give them. It only saves time.
+    fn has_published(&self, host: &str) -> bool {
+        let PublishedCas { clients, front_proxies, roots, .. } = &self.published;
+        self.servers.get(host).is_none_or(|server| {
+            [clients, roots, &self.signer.0].iter().all(|cas| **cas == server.client_cas)
+                && *front_proxies == server.front_proxy_cas
+        })
+    }
+
     /// Returns true if anything has changed.
     fn load(&mut self, host: &str, world: &World, boot: u32) -> bool {
         let kubelet_starts = world.starts.get("kubelet.service").copied().unwrap_or_default();
@@ -295,7 +304,7 @@ impl Inner {
         if !keys.is_judged {
             return;
         }
-        if self.is_served(host) {
+        if !keys.has_published(host) && self.is_served(host) {
             self.publish_cas(host, world);
         }
         if has_changed {

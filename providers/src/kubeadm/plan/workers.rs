@@ -110,6 +110,11 @@ impl NodePlanner<'_> {
                 jobs.push(job);
             }
         }
+        // If one input of a turn fails, another may have installed a package that nothing verifies.
+        let contained: HashSet<Job> = jobs.iter().copied().collect();
+        let stopping = self.turns.iter().filter(|own| !contained.contains(&own.turn.job));
+        let inputs: HashSet<&Job> = stopping.flat_map(|own| &own.turn.inputs).collect();
+        jobs.retain(|job| !inputs.contains(job));
         jobs
     }
 

@@ -6,7 +6,7 @@ use quorate_engine::scope::PlanOptions;
 use quorate_transport::fake::HostFault;
 
 use super::desired::{Desired, MACHINES, NEXT_MINOR, Pool, RELEASES, WORKERS};
-use super::run::{Ending, Run};
+use super::run::{Ending, Run, Trace};
 use crate::machines::kills::Kill;
 use crate::seeds::Rng;
 
@@ -344,4 +344,16 @@ impl Run {
         }
         self.cluster.settle();
     }
+}
+
+/// The package is installed although the file fails, and no restart then verifies that worker.
+#[tokio::test(start_paused = true)]
+async fn failed_file_of_a_new_runtime_stops_the_rollout_at_its_worker() {
+    let mut run = Run::new(true, Trace::default());
+    run.desired.runtime = Some("new".to_owned());
+    run.desired.runtime_package = Some("2.1.1".to_owned());
+    let mishap = Mishap::Fault("worker0", 1, HostFault::Drop);
+    run.attempt(&run.desired.hcl(), &PlanOptions::default(), mishap).await.unwrap();
+    assert_eq!(run.cluster.host("worker1").world().packages.get("containerd"), None);
+    run.converge(&[]).await.unwrap();
 }
