@@ -442,13 +442,14 @@ impl Reading {
         let expected = Expected { programs, kubelet_settings };
         let mut files = certificates::renewed_paths();
         files.extend(settings.recorded.files.keys().chain(settings.wanted.files.keys()).cloned());
-        (self.outdated, self.overridden, self.other_pods, self.installed, self.trust) = tokio::try_join!(
+        let found = tokio::try_join!(
             expected.compare(caller),
             in_effect::overridden(caller, &expected.kubelet_settings),
             other_pods::read(caller, files),
             digests_of(caller, binaries::installed_files()),
             trust(caller, settings),
         )?;
+        (self.outdated, self.overridden, self.other_pods, self.installed, self.trust) = found;
         Ok(())
     }
 

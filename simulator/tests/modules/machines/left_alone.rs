@@ -35,6 +35,7 @@ impl Cluster {
     fn ca_that_lasts(&self, seconds: i64) -> String {
         let key = read(&self.host("cp0"), "/etc/kubernetes/pki/ca.key");
         let mut params = CertificateParams::default();
+        params.distinguished_name.push(rcgen::DnType::CommonName, "ca");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.not_after = time::OffsetDateTime::from_unix_timestamp(NOW + seconds).unwrap();
         params.self_signed(&KeyPair::from_pem(&key).unwrap()).unwrap().pem()

@@ -417,6 +417,7 @@ async fn status_quotes_the_kubelet_that_has_exited_during_its_join() {
     let cluster = Cluster::running().await;
     let worker = cluster.host("worker1");
     worker.world().files.remove("/etc/kubernetes/kubelet.conf");
+    worker.world().files.remove("/var/lib/kubelet/pki/kubelet-client-current.pem");
     worker.put(CONFIG, 0o600, b"maxPods: broken\n");
     let starts = Requirement::Start(StartRequirement::KubeletStarts(API_SERVER.to_owned()));
     worker.world().unmet.insert(starts, "the kubelet's kubeconfig is missing");
