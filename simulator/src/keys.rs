@@ -34,6 +34,8 @@ pub struct Keys {
     pub published: PublishedCas,
     /// The legacy token Secrets.
     pub token_secrets: Vec<Json>,
+    /// True if a pod of CoreDNS never terminates.
+    pub holds_add_ons: bool,
     /// Each program that a step has cut off from an API server.
     pub lockouts: Vec<String>,
     /// False until a host has had two CAs. Tests write other certificates by hand.
@@ -258,6 +260,13 @@ impl Keys {
                 };
                 json!({ "items": (["default", "kube-system"].map(of)) })
             }
+            ["pods", "kube-system", ..] if self.holds_add_ons => json!({ "items": [{ "metadata": {
+                "namespace": "kube-system",
+                "name": "coredns-1-a",
+                "deletionTimestamp": "2026-01-01T00:00:00Z",
+                "labels": { "pod-template-hash": "1" },
+                "ownerReferences": [{ "kind": "ReplicaSet", "name": "coredns-1", "controller": true }],
+            } }] }),
             ["secrets", "v1", ..] => json!({ "items": self.token_secrets }),
             ["default", "serviceaccounts", ..] => json!({ "metadata": { "uid": "1" } }),
             _ => return None,

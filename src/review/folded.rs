@@ -293,13 +293,11 @@ pub fn flat_diff(
         Some(elements) => elements.iter().all(|element| one_line(element).is_some()),
         None => side.as_str().is_some_and(is_multi_line),
     });
-    // Single lines would add and remove the same element, and not show the new order.
-    let is_reordered =
-        old.and_then(Value::elements).zip(new.and_then(Value::elements)).is_some_and(
-            |(old, new)| old.len() == new.len() && new.iter().all(|element| old.contains(element)),
-        );
-    if !is_flat || is_reordered {
+    if !is_flat {
         return vec![rows];
+    }
+    if let Some(orders) = old.zip(new).and_then(|(old, new)| new_order(old, new)) {
+        return vec![vec![Row::new(level, Mark::Change, format!("{lead}{orders}"))]];
     }
     let is_list = sides().all(|side| side.elements().is_some());
     let mut lines = Vec::new();
@@ -309,4 +307,13 @@ pub fn flat_diff(
         lines.push(vec![Row::new(level, row.mark, format!("{path}: {}", text.trim_start()))]);
     }
     if lines.is_empty() { vec![rows] } else { lines }
+}
+
+/// Shows both lists if only their order differs. A diff would add and remove the same element.
+fn new_order(old: &Value, new: &Value) -> Option<String> {
+    let texts = |list: &Value| list.elements()?.iter().map(one_line).collect::<Option<Vec<_>>>();
+    let (old, new) = (texts(old)?, texts(new)?);
+    let is_reordered =
+        old != new && old.len() == new.len() && new.iter().all(|text| old.contains(text));
+    is_reordered.then(|| format!("[{}] -> [{}]", old.join(", "), new.join(", ")))
 }

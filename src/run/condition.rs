@@ -236,7 +236,8 @@ pub fn rotations(state: &State) -> Vec<Help> {
             lines.push(help!("CA rotation: a step is unfinished. Run `{}`.", Quorate::Apply));
         }
     }
-    let ends = state.objects_of(&[key_rotation::KIND], &registry);
+    let mut ends = state.objects_of(&[key_rotation::KIND], &registry);
+    ends.retain(|(addr, _)| !state.objects[addr].status.is_in_flight());
     for (addr, cluster) in state.objects_of(&[CLUSTER], &registry) {
         let end = ends.iter().find(|(other, _)| other.module == addr.module);
         lines.extend(key_rotation::next_step(&cluster, end.map(|(_, object)| object)));

@@ -46,7 +46,7 @@ pub fn kept_after_removal(plan: &Plan) -> Vec<String> {
 
 fn append_name(input: &str, addr: &InstanceAddr) -> String {
     let place = if addr.module.0.is_empty() { addr.to_string() } else { addr.module.to_string() };
-    format!("append a new name to `{input}` in {place}")
+    format!("append a new name to `{input}` in {place}, as the first of three steps")
 }
 
 fn ca_key(plan: &Plan, ca: &InstanceAddr) -> String {
@@ -70,14 +70,10 @@ fn kubernetes_keys(addr: &InstanceAddr, cluster: Option<&Value>) -> Vec<String> 
     let mut keys = by_hand();
     let mut encryption = by_hand();
     if is_managed(cluster) {
-        let mut names = rotation::names_of(cluster);
-        keys = match names.len() {
-            1 => {
-                names.push("NEW".to_owned());
-                format!("set `{INPUT} = {names:?}`")
-            }
-            _ => format!("end the current rotation, and then {}", append_name(INPUT, addr)),
-        };
+        keys = append_name(INPUT, addr);
+        if rotation::names_of(cluster).len() > 1 {
+            keys = format!("end the current rotation, and then {keys}");
+        }
         encryption = append_name("encryption_keys", addr);
     }
     let mut kept = vec![format!(

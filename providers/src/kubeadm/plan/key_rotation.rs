@@ -106,9 +106,13 @@ impl NodePlanner<'_> {
         names.sort();
         names.dedup();
         let rotation = self.stored_beside(cluster.addr, key_rotation::KIND);
+        let is_interrupted = self.plan.objects.iter().any(|object| {
+            let is_own = object.addr.module == cluster.addr.module;
+            is_own && kind(object) == key_rotation::KIND && object.is_unfinished
+        });
         let what = if !names.is_empty() {
             format!("has not reached {}", first_few(names))
-        } else if !key_rotation::is_finished(before, rotation.first()) {
+        } else if is_interrupted || !key_rotation::is_finished(before, rotation.first()) {
             "has not ended".to_owned()
         } else {
             return Ok(());
@@ -227,7 +231,12 @@ fn kubeconfigs(users: &[String], step: RotationStep) -> Diagnostic {
     };
     let save = Quorate::KubernetesKubeconfig.with("FILE");
     let save = if users.len() > 1 { save.with("-user=NAME") } else { save };
-    let help = help!("A file that is saved after step 2 keeps working: {}", save);
+    let when = match step {
+        RotationStep::Trust => "after this step, and again after step 2",
+        RotationStep::Sign => "after this step",
+        RotationStep::Remove => "now",
+    };
+    let help = help!("Save new files {when}: {}", save);
     Diagnostic::warning("People need new kubeconfigs", detail).help(help)
 }
 

@@ -209,7 +209,8 @@ impl<'a> RotationCase<'a> {
 
     fn plan(&self) -> Planned {
         let recorded = RotationAttrs::of(self.request.prior.unwrap_or(&Value::NULL));
-        let mut finished = recorded.finished_steps();
+        // An interrupted creation has recorded the step that it was going to end.
+        let mut finished = recorded.finished_steps().filter(|_| !self.request.in_flight);
         let mut unproven = recorded.unproven_workers().unwrap_or_default();
         unproven.retain(|name| self.workers.contains_key(name));
         let unfinished = LastStep::of(self.cluster).filter(|last| Some(last.count) != finished);
@@ -361,8 +362,10 @@ pub fn next_step(cluster: &Value, rotation: Option<&Value>) -> Option<Help> {
         return Some(help!("{lead} is unfinished. Run `{}`.", Quorate::Apply));
     }
     let next = match step {
-        RotationStep::Trust => "restart your pods, move the new name to the front of",
-        RotationStep::Sign => "give people new kubeconfigs, remove the old name from",
+        RotationStep::Trust => {
+            "restart your pods, give people new kubeconfigs, move the new name to the front of"
+        }
+        RotationStep::Sign => "give people new kubeconfigs again, remove the old name from",
         RotationStep::Remove => {
             let workers = first_few(RotationAttrs::of(rotation?).unproven_workers()?);
             return Some(help!(

@@ -134,6 +134,26 @@ async fn step_that_is_killed_anywhere_is_resumed() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn step_whose_end_has_failed_is_ended_again() {
+    let mut run = Run::after_steps(0).await;
+    for _ in 0..3 {
+        run.desired = run.desired.next_rotation_step();
+        run.cluster.simulation.keys(|keys| keys.holds_add_ons = true);
+        let ending = run.apply_desired().await;
+        run.cluster.simulation.keys(|keys| keys.holds_add_ons = false);
+        // The second step restarts no add-on.
+        if ending != Ending::Complete {
+            run.assert_refused(&run.desired.next_rotation_step(), &["has not ended"]).await;
+            let steps = run.cluster.bench.plan(&run.desired.hcl()).await.steps.join("\n");
+            assert!(steps.contains("restart the pods of kube-proxy"), "{steps}");
+            assert_eq!(steps.contains("prove that"), run.desired.authorities.len() == 1);
+        }
+        assert_eq!(ending == Ending::Complete, run.desired.authorities[1..] == ["kubernetes-ca"]);
+        run.converge(&[]).await.unwrap();
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn first_two_steps_are_undone() {
     let mut run = Run::after_steps(2).await;
     for names in [&["kubernetes-ca", "kubernetes-can"][..], &["kubernetes-ca"]] {
