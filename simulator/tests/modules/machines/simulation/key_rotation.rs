@@ -126,7 +126,10 @@ async fn step_that_is_killed_anywhere_is_resumed() {
                 break;
             }
             println!("{:?}, {kill:?}", run.desired.authorities);
-            run.assert_refused(&run.desired.next_rotation_step(), &["Previous step"]).await;
+            // After the last round trip, the step has ended and only the final checks are killed.
+            if !run.cluster.bench.plan(&run.desired.hcl()).await.changes.is_empty() {
+                run.assert_refused(&run.desired.next_rotation_step(), &["Previous step"]).await;
+            }
             run.converge(&[]).await.unwrap();
         }
         before.take_step().await;
