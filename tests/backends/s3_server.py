@@ -14,6 +14,7 @@ import json
 import logging
 import re
 import sys
+import threading
 
 import boto3
 from moto.server import ThreadedMotoServer
@@ -33,6 +34,8 @@ client.create_bucket(Bucket="states")
 whole = server._server.app
 
 writes = itertools.count()
+# S3 tests the condition of a write and writes in one step. moto does not, and could give two runs the lock.
+one_at_a_time = threading.Lock()
 ROLE = {"AccessKeyId": "a", "SecretAccessKey": "b", "Token": "c", "Expiration": "2999-01-01T00:00:00Z"}
 
 
@@ -68,7 +71,8 @@ def limited(environ, start_response):
         return []
     if "careless" in sys.argv:
         environ.pop("HTTP_IF_NONE_MATCH", None)
-    return whole(environ, start_response)
+    with one_at_a_time:
+        return whole(environ, start_response)
 
 
 server._server.app = limited
