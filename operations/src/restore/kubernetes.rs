@@ -10,6 +10,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Step;
 use quorate_providers::etcd_api::Endpoints;
 use quorate_providers::kubeadm::CLUSTER;
+use quorate_providers::kubeadm::checks::restored_keys;
 use quorate_providers::kubeadm::recovery::{self, ObservedControlPlane};
 use quorate_providers::kubeadm::resource::cluster::is_managed;
 
@@ -98,8 +99,8 @@ impl<O: Operator> Restoring<'_, O> {
     }
 
     /// Fails if a control plane would lack a key for the data of `snapshot`, so that Kubernetes
-    /// could not use the restored data. If the snapshot must be read, it is replaced by a
-    /// downloaded copy.
+    /// could not use the restored data, or if it would get keys that a rotation has replaced. If
+    /// the snapshot must be read, it is replaced by a downloaded copy.
     ///
     /// Only warns for a control plane that this run does not rebuild: one for which
     /// Quorate does not run kubeadm, or any with `-etcd-only`.
@@ -127,7 +128,11 @@ impl<O: Operator> Restoring<'_, O> {
                 let added = found.add_keys(&*self.run.world, configured, &needs, &*self.run.env);
                 steps.extend(added.await.map_err(or_only_etcd)?);
             }
-            let Err(mut error) = found.check_restore(&needs) else {
+            let checked = found.check_restore(&needs).and_then(|()| {
+                let cluster_info = found.is_lost().then(|| snapshot.cluster_info()).flatten();
+                cluster_info.map_or(Ok(()), |it| restored_keys::check(&self.recorded(addr), &it))
+            });
+            let Err(mut error) = checked else {
                 continue;
             };
             if is_managed(configured) && !self.request.is_etcd_only {

@@ -2,7 +2,7 @@
 //! data directory is also accepted, although it has no checksum.
 
 mod bolt;
-mod kubernetes_version;
+mod config_maps;
 mod mvcc;
 mod open;
 pub mod remote;

@@ -56,7 +56,7 @@ impl KubeconfigEdit {
         for entry in config.get_mut("clusters")?.as_array_mut()? {
             // One that names a file has no copy of the CAs.
             if let Some(embedded) = entry.pointer_mut(&format!("/cluster/{EMBEDDED_CAS}"))
-                && cas_in(embedded) != bundle::digest(cas)
+                && decoded(embedded).as_deref().and_then(bundle::digest) != bundle::digest(cas)
             {
                 *embedded = BASE64_STANDARD.encode(cas).into();
             }
@@ -111,6 +111,11 @@ impl KubeconfigEdit {
     }
 }
 
-fn cas_in(embedded: &Json) -> Option<String> {
-    bundle::digest(&String::from_utf8(BASE64_STANDARD.decode(embedded.as_str()?).ok()?).ok()?)
+/// Returns the CAs that a kubeconfig embeds for its first cluster.
+pub(crate) fn embedded_cas(kubeconfig: &Json) -> Option<String> {
+    decoded(&kubeconfig["clusters"][0]["cluster"][EMBEDDED_CAS])
+}
+
+fn decoded(embedded: &Json) -> Option<String> {
+    String::from_utf8(BASE64_STANDARD.decode(embedded.as_str()?).ok()?).ok()
 }
