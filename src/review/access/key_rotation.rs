@@ -13,7 +13,7 @@ pub fn access(object: &PlannedObject) -> Option<Access> {
     Some(match step {
         RotationStep::Trust => {
             let name = after.last()?;
-            let line = format!("Kubernetes accepts certificates and tokens from the new {name}");
+            let line = format!("Kubernetes accepts certificates and tokens from the new CA {name}");
             Access::grant(AccessKind::Ca, line)
         }
         RotationStep::Sign => {

@@ -11,6 +11,7 @@ use quorate_engine::diag::Diagnostic;
 use quorate_engine::provider::machines::ObjectChange;
 use quorate_engine::value::Value;
 use quorate_engine::world::Host;
+use quorate_transport::sh::quote;
 
 use super::turns::KubernetesRollout;
 use super::{NodePlanner, kind};
@@ -25,6 +26,10 @@ use crate::kubeadm::spec::rotation::{RotationStep, apply_first, names_of};
 const MAX_NAMESPACES: usize = 20;
 /// The most owners in one command. The next plan names the others.
 const MAX_OWNERS: usize = 50;
+/// The most legacy token Secrets for which a warning has a command.
+const MAX_SECRETS: usize = 10;
+/// The patch after which the controller manager puts a new token into such a Secret.
+const NO_TOKEN: &str = r#"{"data":{"token":null}}"#;
 
 /// A node, as the state has it.
 struct StoredNode {
@@ -200,13 +205,23 @@ fn token_secrets(holders: &KeyHolders, step: RotationStep) -> Option<Diagnostic>
     if names.is_empty() {
         return None;
     }
+    let mut commands = String::new();
+    for (namespace, name) in names.iter().take(MAX_SECRETS).filter_map(|it| it.split_once('/')) {
+        let (namespace, name) = (quote(namespace), quote(name));
+        commands += &format!("\n  kubectl -n {namespace} patch secret {name} -p '{NO_TOKEN}'");
+    }
+    if names.len() > MAX_SECRETS {
+        commands += "\nThis lists all of them:\n  kubectl get secrets --all-namespaces \
+                     --field-selector=type=kubernetes.io/service-account-token";
+    }
     let when = if step == RotationStep::Remove { "this step" } else { "step 3" };
     let detail = format!(
         "Kubernetes never renews the tokens in these Secrets, so they stop working in {when}: {}.",
         first_few(names)
     );
-    let help = "After step 2, have each token issued again, and give it to those who use it:\n  \
-                kubectl -n NAMESPACE patch secret NAME -p '{\"data\":{\"token\":null}}'";
+    let help = format!(
+        "After step 2, have each token issued again, and give it to those who use it:{commands}"
+    );
     Some(Diagnostic::warning("Legacy tokens stop working", detail).help(help))
 }
 

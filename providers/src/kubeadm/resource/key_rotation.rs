@@ -44,6 +44,8 @@ pub const KIND: &str = "kubernetes_key_rotation";
 /// A kubelet that has restarted writes new tokens within seconds. client-go reads its token again
 /// after a minute. (client-go, `NewCachedFileTokenSource` in transport/token_source.go)
 const TOKEN_DELAY: Duration = Duration::from_secs(75);
+const RENEWS_TOKENS: &str =
+    "restart the control plane's kubelets again at the end, so that their pods get new tokens";
 
 /// What an API server has answered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -263,6 +265,7 @@ impl<'a> RotationCase<'a> {
         planned.notes.push(last.step.describe(&last.before, &last.after));
         planned.steps = publish(via);
         if last.step == RotationStep::Sign {
+            planned.notes.push(RENEWS_TOKENS.to_owned());
             planned.steps.extend(self.renew_tokens(via));
             return;
         }

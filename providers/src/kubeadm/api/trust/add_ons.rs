@@ -153,6 +153,7 @@ pub(crate) fn status(replies: &[Reply]) -> WaitStatus {
          worker is broken, -exclude leaves that out. To go on, run: {}",
         Quorate::Apply.scope(Scope::SameRun)
     );
+    let why = format!("{why} ({outdated} more to restart)");
     let status = WaitStatus::Advised(Box::new(WaitStatus::Pending(why)), advice);
     WaitStatus::Remaining(outdated, Box::new(status))
 }

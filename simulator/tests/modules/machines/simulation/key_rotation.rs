@@ -252,7 +252,9 @@ async fn second_step_names_the_pods_and_tokens_that_would_break() {
     let secret = json!({ "metadata": metadata, "data": { "token": "b2xk" } });
     run.cluster.simulation.keys(|keys| keys.token_secrets.push(secret));
     let planned = run.cluster.bench.plan(&run.desired.next_rotation_step().hcl()).await;
-    assert!(text(&planned.diagnostics).contains("stop working in this step: ci/deployer"));
+    let warnings = text(&planned.diagnostics);
+    assert!(warnings.contains("stop working in this step: ci/deployer"), "{warnings}");
+    assert!(warnings.contains("kubectl -n ci patch secret deployer -p"), "{warnings}");
 }
 
 #[tokio::test(start_paused = true)]
