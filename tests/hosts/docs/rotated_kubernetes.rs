@@ -87,6 +87,11 @@ fn assert_old_keys_are_useless() {
     }
     let cas = lab::on("h1", "cat /etc/kubernetes/pki/ca.crt");
     assert_eq!(cas.matches("BEGIN").count(), 1);
+    assert_only_published(&cas);
+}
+
+/// Checks that the ConfigMaps have the `cas` of h1, and no others.
+fn assert_only_published(cas: &str) {
     for (name, key) in
         [("extension-apiserver-authentication", "client-ca-file"), ("kube-root-ca.crt", r"ca\.crt")]
     {
@@ -144,6 +149,34 @@ fn keys_are_copied(cluster: &mut SharedCluster) {
         assert!(!reply.contains(UNAUTHORIZED) && !reply.contains("Unable to connect"), "{reply}");
     }
     reader.run("rm -f ~/before.db; quorate snapshot save ~/before.db");
+    reader.run("mkdir -p ~/before; cp -r . ~/before");
+}
+
+fn plan_names_what_an_administrator_keeps(cluster: &mut SharedCluster) {
+    let reader = &cluster.reader;
+    let recipient = |command| reader.run(&format!("{command} 2>&1 | grep -om1 'age1[a-z0-9]*'"));
+    let (own, other) = (recipient("cat ~/.config/quorate/identity.txt"), recipient("age-keygen"));
+    let set_recipients = |recipients: &[&str]| {
+        let seal = format!("quorate {{\nseal {{ recipients = {recipients:?} }}\n}}");
+        fs::write(reader.terminal.dir().join("seal.hcl"), seal).unwrap();
+    };
+    set_recipients(&[own.trim(), other.trim()]);
+    let private = r#"registries = { "r.example" = { username = "ada", password = "hunter2" } }"#;
+    reader.configure("preparation", private);
+    reader.run("quorate apply");
+
+    set_recipients(&[own.trim()]);
+    let output = reader.run("quorate apply");
+    println!("{output}");
+    let output = output.split_whitespace().collect::<Vec<_>>().join(" ");
+    for edit in [
+        "`certificate_authorities` in module.etcd",
+        "`certificate_authorities` in module.kubernetes",
+        "`encryption_keys` in module.kubernetes",
+        "the password of r.example",
+    ] {
+        assert_contains(&output, edit);
+    }
 }
 
 fn new_keys_are_trusted(cluster: &mut SharedCluster) {
@@ -162,6 +195,7 @@ fn new_keys_sign_while_a_worker_is_off(cluster: &mut SharedCluster) {
     reader.step(SECTION);
     let refusal = reader.run_expecting("quorate plan", 1);
     println!("{refusal}");
+    assert_contains(&refusal, "daemonset/caller");
     assert_contains(&refusal, "deployment/metrics-server");
     assert!(!refusal.contains("coredns") && !refusal.contains("kube-proxy"), "{refusal}");
     for (_, command) in refusal.lines().filter_map(|line| line.split_once("kubectl -n ")) {
@@ -213,6 +247,20 @@ fn snapshot_brings_no_old_key_back(cluster: &mut SharedCluster) {
     });
 }
 
+fn rebuild_brings_no_old_key_back(cluster: &mut SharedCluster) {
+    let reader = &cluster.reader;
+    reader.run("rm -f ~/after.db; quorate snapshot save ~/after.db");
+    let cas = lab::on("h1", "cat /etc/kubernetes/pki/ca.crt");
+    cluster.reinstall(&HOSTS[..3]);
+    let refusal = reader.run_expecting("(cd ~/before; quorate restore ~/after.db)", 1);
+    assert_contains(&refusal, "State is older than the snapshot's keys");
+    assert!(!lab::succeeds_on("h1", "test -e /etc/kubernetes/pki/ca.key"));
+
+    println!("{}", reader.run("quorate restore ~/before.db"));
+    assert_eq!(lab::on("h1", "cat /etc/kubernetes/pki/ca.crt"), cas);
+    assert_only_published(&cas);
+}
+
 #[test]
 #[ignore = "needs the lab"]
 fn keys_are_rotated_while_the_workload_serves() {
@@ -220,11 +268,13 @@ fn keys_are_rotated_while_the_workload_serves() {
         &Layout { has_worker: true, ..Layout::readme() },
         &[
             ("copy", keys_are_copied),
+            ("leave", plan_names_what_an_administrator_keeps),
             ("trust", new_keys_are_trusted),
             ("sign", new_keys_sign_while_a_worker_is_off),
             ("join", node_joins_between_the_steps),
             ("remove", old_keys_are_removed),
             ("restore", snapshot_brings_no_old_key_back),
+            ("rebuild", rebuild_brings_no_old_key_back),
         ],
     );
 }
