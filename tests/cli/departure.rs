@@ -115,6 +115,7 @@ fn summary_lists_what_a_removed_person_keeps() {
         let json = succeeds(&workspace, "quorate show -json saved");
         for kept in [
             "keep the private key of module.etcd.pki_ca.",
+            "keep any access key of the bucket",
             "keep the sensitive values in host_file.rclone, output.password",
             "keep the backups in s3://b/p/",
         ] {
@@ -122,25 +123,6 @@ fn summary_lists_what_a_removed_person_keeps() {
         }
     }
     succeeds(&workspace, "quorate apply saved");
-}
-
-#[test]
-fn removed_person_keeps_the_credentials_of_the_bucket_only_if_there_are_any() {
-    let keys = r#"snapshot_s3_credentials = { access_key = "a", secret_key = "b" }"#;
-    for credentials in ["", keys] {
-        let workspace = applied(PASSWORD);
-        let own = own_recipient(&workspace);
-        set_recipients(&workspace, &[&own, OTHER]);
-        let cluster = CLUSTER.replace("{}", &format!("{{ {BUCKET} }}\n{credentials}"));
-        fs::write(path(&workspace, "cluster.hcl"), cluster).unwrap();
-        succeeds(&workspace, APPLY);
-
-        set_recipients(&workspace, &[&own]);
-        succeeds(&workspace, "quorate plan -offline -out=saved");
-        let json = succeeds(&workspace, "quorate show -json saved");
-        let is_listed = json.contains("keep the credentials of the bucket");
-        assert_eq!(is_listed, credentials == keys, "{json}");
-    }
 }
 
 #[test]

@@ -89,10 +89,10 @@ fn kubernetes_keys(addr: &InstanceAddr, cluster: Option<&Value>) -> Vec<String> 
 fn credentials(object: &PlannedObject) -> Vec<String> {
     let Some(stored) = previous(object) else { return Vec::new() };
     if BuiltinBlock::of(&object.addr) == Some(BuiltinBlock::S3Configuration) {
-        let line = "the credentials of the bucket until you replace and revoke them: change \
-                    `snapshot_s3_credentials`";
-        let has_credentials = stored.attr("content").is_some_and(Value::is_sensitive);
-        return Vec::from_iter(has_credentials.then(|| line.to_owned()));
+        // The file is sensitive with an instance role too, so a plan cannot tell what it holds.
+        let line = "any access key of the bucket until you replace and revoke it: change \
+                    `snapshot_s3_credentials`, if you have set that";
+        return vec![line.to_owned()];
     }
     let registries = stored.attr("registries").and_then(Value::entries).into_iter().flatten();
     let private = registries.filter(|(_, registry)| !attrs::is_empty(registry, "password"));
