@@ -633,3 +633,32 @@ impl<'a> ScriptOutput<'a> {
         }))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::TcpListener;
+    use std::process::Command;
+
+    use super::LIBRARY;
+
+    /// Tests a closed port, while the host's count of ICMP errors takes these values in turn.
+    fn is_blocked(counts: &str) -> bool {
+        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let script = format!(
+            "{LIBRARY}SCALE=5
+             icmp_errors() {{ read -r count <&3; echo \"$count\"; }}
+             printf '%s\\n' {counts} | {{ reachable 127.0.0.1 {port} 3<&0; [ -n \"$why\" ]; }}"
+        );
+        Command::new("sh").args(["-c", &script]).output().unwrap().status.success()
+    }
+
+    #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+    fn only_errors_that_come_with_each_attempt_show_a_firewall() {
+        // Each attempt reads the count twice, and so does the pause after it.
+        assert!(is_blocked("0 1 1 1  1 2 2 2  2 3 3 3  3 4 4 4"));
+        assert!(!is_blocked("0 0"));
+        assert!(!is_blocked("0 1 1 1  1 2 2 2  2 2"));
+        assert!(!is_blocked("0 1 2 3  4 5 6 7  8 9 10 11  12 13 14 15"));
+    }
+}

@@ -499,19 +499,32 @@ distinct() {
 icmp_errors() {
     sed -nE 's/^Icmp:( [0-9]+){3} ([0-9]+) .*/\2/p; s/^Icmp6InDestUnreachs//p' /proc/net/snmp /proc/net/snmp6
 }
+# Succeeds if ICMP errors arrive during an attempt that sends nothing. They do while a Service has no
+# endpoints, as in a restore, and the count of the whole host then says nothing about one port.
+has_icmp_noise() {
+    i=$(icmp_errors)
+    timeout $((3 * SCALE)) bash --norc -c :
+    [ "$i" != "$(icmp_errors)" ]
+}
 # A closed port answers with a reset, and a firewall with silence or an ICMP error. One of those
 # also reads "refused", so they are counted. Only the first blocked address is reported.
 reachable() {
     [ -z "$is_blocked" ] || return 0
-    for _ in 1 2; do
+    for attempt in 1 2 3 4; do
         i=$(icmp_errors)
         a=$(timeout $((3 * SCALE)) bash --norc -c ': <>"/dev/tcp/$0/$1"' "$1" "$2" 2>&1)
         case $?,$a in
         124,*) a='the connection timed out' ;;
-        1,*refused) [ "$i" != "$(icmp_errors)" ] || return 0; a='the connection was rejected' ;;
+        1,*refused)
+            if [ "$i" = "$(icmp_errors)" ] || has_icmp_noise; then return 0; fi
+            a='the connection was rejected'
+            # One error may be a coincidence, and these attempts are quick.
+            continue
+            ;;
         1,*'No route to host' | 1,*unreachable | 1,*denied) a=${a##*: } ;;
         *) return 0 ;;
         esac
+        [ "$attempt" -lt 2 ] || break
     done
     why="cannot connect to port $2 of $1 ($a)" is_blocked=1
 }
