@@ -293,6 +293,7 @@ impl Work<'_> {
     ) -> Result<Exit, Stop> {
         let mut remaining = plan.plan().options.clone();
         let keys = new_keys::Keys::of(locked.state());
+        let key_rotations = condition::key_rotations(locked.state());
         let former_hosts = state_copies::hosts_of(locked.state());
         let before =
             state_copies::before_changes(context, &self.session.hosts, plan.plan(), locked);
@@ -342,6 +343,7 @@ impl Work<'_> {
             if outcome.is_complete() && !changed.is_empty() {
                 condition.extend(condition::rotations(locked.state()));
             }
+            condition.extend(condition::ended_key_rotations(&key_rotations, locked.state()));
             if is_finished(&outcome) {
                 condition.extend(remaining_problems(&context.diagnostics));
             }

@@ -3,7 +3,7 @@
 //! Only `status` and commands that change a member's host end this way. A probe for every command
 //! would slow down empty plans.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::time::Duration;
 
@@ -236,13 +236,31 @@ pub fn rotations(state: &State) -> Vec<Help> {
             lines.push(help!("CA rotation: a step is unfinished. Run `{}`.", Quorate::Apply));
         }
     }
+    lines.extend(key_rotations(state).into_values());
+    lines
+}
+
+/// Returns the next step of each `kubeadm_cluster` whose keys are being rotated.
+pub fn key_rotations(state: &State) -> BTreeMap<InstanceAddr, Help> {
+    let registry = registry();
     let mut ends = state.objects_of(&[key_rotation::KIND], &registry);
     ends.retain(|(addr, _)| !state.objects[addr].status.is_in_flight());
+    let mut next_steps = BTreeMap::new();
     for (addr, cluster) in state.objects_of(&[CLUSTER], &registry) {
         let end = ends.iter().find(|(other, _)| other.module == addr.module);
-        lines.extend(key_rotation::next_step(&cluster, end.map(|(_, object)| object)));
+        if let Some(next) = key_rotation::next_step(&cluster, end.map(|(_, object)| object)) {
+            next_steps.insert(addr.clone(), next);
+        }
     }
-    lines
+    next_steps
+}
+
+/// Describes the end of those [`key_rotations`] from `before` a run that it has completed.
+pub fn ended_key_rotations(before: &BTreeMap<InstanceAddr, Help>, state: &State) -> Vec<Help> {
+    let remaining = key_rotations(state);
+    let mut ended = state.objects_of(&[CLUSTER], &registry());
+    ended.retain(|(addr, _)| before.contains_key(addr) && !remaining.contains_key(addr));
+    ended.iter().filter_map(|(_, cluster)| key_rotation::conclusion(cluster)).collect()
 }
 
 /// Writes the lines as one paragraph, if there are any.

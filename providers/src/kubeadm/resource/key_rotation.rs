@@ -35,7 +35,7 @@ use crate::kubeadm::api::trust::proof::{Presented, Proof, Server, TokenSubject};
 use crate::kubeadm::api::trust::{Published, TrustQuery};
 use crate::kubeadm::observe::health::{NodePart, Parts, gate};
 use crate::kubeadm::spec::paths::KUBELET;
-use crate::kubeadm::spec::rotation::{HEADLINE, INPUT, RotationStep, names_of};
+use crate::kubeadm::spec::rotation::{HEADLINE, INPUT, RotationStep, is_declared, names_of};
 use crate::kubeadm::turn::restart;
 use crate::{attrs, import_id};
 
@@ -362,21 +362,42 @@ pub fn next_step(cluster: &Value, rotation: Option<&Value>) -> Option<Help> {
     let LastStep { step, .. } = LastStep::of(cluster)?;
     let lead = format!("{HEADLINE}: step {} of 3", step.number());
     if !is_finished(cluster, rotation) {
-        return Some(help!("{lead} is unfinished. Run `{}`.", Quorate::Apply));
+        return Some(help!(
+            "{lead} is unfinished. Unless an apply is still at work on it, run `{}`.",
+            Quorate::Apply
+        ));
     }
     let next = match step {
         RotationStep::Trust => {
             "restart your pods, give people new kubeconfigs, move the new name to the front of"
         }
-        RotationStep::Sign => "give people new kubeconfigs again, remove the old name from",
+        RotationStep::Sign => {
+            "give people new kubeconfigs again, replace any copied or legacy tokens, remove the \
+             old name from"
+        }
         RotationStep::Remove => {
             let workers = first_few(RotationAttrs::of(rotation?).unproven_workers()?);
             return Some(help!(
-                "{lead} has not reached {workers}, which may still accept the old CA. Bring that \
-                 worker back or remove it, and run `{}`.",
+                "{lead} is done, but has not reached {workers}, which may still accept the old CA. \
+                 Bring that worker back or remove it, and run `{}`.",
                 Quorate::Apply
             ));
         }
     };
     Some(help!("{lead} is done. Next, {next} `{INPUT}`, and run `{}`.", Quorate::Apply))
+}
+
+/// Says what the rotation of a `kubeadm_cluster` has achieved, once it has no [`next_step`].
+pub fn conclusion(cluster: &Value) -> Option<Help> {
+    let LastStep { before, .. } = LastStep::of(cluster).filter(|_| is_declared(cluster))?;
+    let old = before.last()?;
+    let proof = if generations::has_private_keys(cluster, old) {
+        format!("Each API server and kubelet has rejected a certificate and a token from {old}. ")
+    } else {
+        String::new()
+    };
+    Some(help!(
+        "{HEADLINE}: all 3 steps are done. {proof}A kubeconfig from before step 3 still trusts a \
+         server with the old CA, so have people save theirs once more."
+    ))
 }

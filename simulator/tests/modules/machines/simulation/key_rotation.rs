@@ -104,7 +104,11 @@ async fn each_step_is_one_apply_and_the_last_one_proves_itself() {
     let proofs = planned.steps.iter().filter(|step| step.contains("prove that"));
     assert_eq!(proofs.count(), 3 + 5, "{:#?}", planned.steps);
     assert!(text(&planned.diagnostics).contains("The kubeconfigs of ada stop working"));
-    for _ in 0..4 {
+    run.take_step().await;
+    let cluster = run.cluster.bench.lock().state().values_of(CLUSTER, &registry_with_builtins());
+    let conclusion = format!("{:?}", key_rotation::conclusion(&cluster[0]));
+    assert!(conclusion.contains("a token from kubernetes-ca. "), "{conclusion}");
+    for _ in 0..3 {
         run.take_step().await;
     }
 }
