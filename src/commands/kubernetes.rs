@@ -235,7 +235,8 @@ fn export_keys(context: &mut Context, to: &Destination) -> Result<(), Stop> {
 
 fn not_written(path: &Path, error: &std::io::Error) -> Diagnostic {
     let detail = format!("Creating {} failed: {error}. No file was written.", path.display());
-    let help = "Existing files are never overwritten. Delete the earlier one, or name a new path.";
+    let help =
+        "Existing files are never overwritten. Move the earlier one away, or name a new path.";
     Diagnostic::error("Cannot write the credentials", detail).help(help)
 }
 

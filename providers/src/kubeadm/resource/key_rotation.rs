@@ -392,7 +392,10 @@ pub fn conclusion(cluster: &Value) -> Option<Help> {
     let LastStep { before, .. } = LastStep::of(cluster).filter(|_| is_declared(cluster))?;
     let old = before.last()?;
     let proof = if generations::has_private_keys(cluster, old) {
-        format!("Each API server and kubelet has rejected a certificate and a token from {old}. ")
+        format!(
+            "The API servers and the kubelets that Quorate manages have rejected a certificate \
+             and a token from {old}. "
+        )
     } else {
         String::new()
     };
