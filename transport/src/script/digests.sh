@@ -13,30 +13,43 @@ remember_digest() {
 } 2>/dev/null
 # Stores the digest $2 of binary $1, which this script has just verified and moved into place.
 remember_upload() { remember_digest "$1" "$(stat -c "$IDENTITY" -- "$1")" "$2"; }
-# Prints the path and then the identity of each executable among "$@".
+# Prints the identity and the path of each executable among "$@".
 identify() {
     for f; do
         shift
         if [ -x "$f" ]; then set -- "$@" "$f"; fi
     done
-    [ $# = 0 ] || stat -L --printf "%n\n$IDENTITY\n" -- "$@" 2>/dev/null
+    [ $# = 0 ] || stat -L --printf "$IDENTITY %n\n" -- "$@" 2>/dev/null
 }
-# Sets $found to the line of text $2 that follows the start of a line $1, without that start.
-find_after() {
-    case $NL$2 in *"$NL$1"*) ;; *) return 1 ;; esac
-    found=$NL$2
-    found=${found#*"$NL$1"}
-    found=${found%%"$NL"*}
+# The next two search line by line. A pattern such as ${text#*word} takes a time that grows with the
+# square of the text, which for the binaries of a node is longer than the rest of a plan.
+#
+# Sets $found to the first word of the line of text $2 that goes on with $1.
+word_before() {
+    for line in $2; do
+        found=${line%% *}
+        [ "$line" != "$found$1" ] || return 0
+    done
+    return 1
+}
+# Sets $found to the rest of the line of text $2 that starts with $1.
+rest_after() {
+    for line in $2; do
+        case $line in "$1"*) found=${line#"$1"} && return 0 ;; esac
+    done
+    return 1
 }
 # Prints what `sha256sum` would for the files "$@".
-digests() {
+digests() (
+    IFS=$NL
+    set -f
     identities=$(identify "$@") known=
     if [ -n "$identities" ] && [ -O "$DIGESTS" ]; then
         while read -r line; do known=$known$line$NL; done <"$DIGESTS"
     fi
     for f; do
         shift
-        if find_after "$f$NL" "$identities" && find_after "$found " "$known" && [ ${#found} = 64 ]; then
+        if [ -x "$f" ] && word_before " $f" "$identities" && rest_after "$found " "$known" && [ ${#found} = 64 ]; then
             printf '%s  %s\n' "$found" "$f"
         else
             set -- "$@" "$f"
@@ -46,11 +59,10 @@ digests() {
     hashed=$(sha256sum -- "$@" 2>&1)
     printf '%s\n' "$hashed"
     for f; do
-        find_after "$f$NL" "$identities" && [ "${found%%.*}" -gt 1048576 ] || continue
-        case $hashed$NL in *"  $f$NL"*) ;; *) continue ;; esac
-        digest=$hashed$NL
-        digest=${digest%%"  $f$NL"*} ctime=${found%.*}
+        [ -x "$f" ] && word_before " $f" "$identities" && [ "${found%%.*}" -gt 1048576 ] || continue
+        identity=$found ctime=${found%.*}
+        word_before "  $f" "$hashed" || continue
         # A file system may keep the ctime of a write within the same second.
-        if [ $(($(date +%s) - ${ctime##*.})) -ge 2 ]; then remember_digest "$f" "$found" "${digest##*"$NL"}"; fi
+        if [ $(($(date +%s) - ${ctime##*.})) -ge 2 ]; then remember_digest "$f" "$identity" "$found"; fi
     done
-}
+)
