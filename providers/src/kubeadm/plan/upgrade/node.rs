@@ -191,7 +191,9 @@ impl NodeUpgrade {
         let finish = UpgradeStage::Kubelet.end(host);
         let work = NodeWork { prepare, change, undo: Some(undo), finish, ..NodeWork::default() };
         let mut protection = guards.around(work);
+        // This reading is the job's only own step, which would run while the node is drained.
         protection.cleanup.push(waits::read_again(&self.node));
+        protection.replaces_own_steps = true;
         protection
     }
 
