@@ -53,10 +53,15 @@ impl AppDowntime {
         by_cause.into_iter().map(sentence).collect()
     }
 
+    /// Returns true if a drain moves pods that the plan has not read.
+    pub fn is_unknown(&self) -> bool {
+        self.has_drains && !self.is_known
+    }
+
     /// Returns its lines in the field `Downtime`.
     pub fn lines(&self) -> Vec<String> {
         let mut lines = self.outages();
-        if self.has_drains && !self.is_known {
+        if self.is_unknown() {
             lines.push(UNKNOWN.to_owned());
         } else if self.has_drains && lines.is_empty() && !self.skips_drains {
             lines.push(NONE_DOWN.to_owned());

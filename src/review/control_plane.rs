@@ -206,6 +206,11 @@ impl KubernetesSummary {
         [first].into_iter().chain(services).chain(self.apps.lines()).collect()
     }
 
+    /// Returns true if the plan cannot tell whether apps go down.
+    pub fn has_unknown_downtime(&self) -> bool {
+        self.apps.is_unknown() || (self.applies_manifest && !self.is_new())
+    }
+
     /// Records that the cluster's etcd is or becomes unavailable, which no spare API server hides.
     pub fn add_downtime_of_etcd(&mut self) {
         let sentence = "The Kubernetes API has the same downtime as its etcd";

@@ -9,6 +9,8 @@ pub struct Overview {
     pub changes: Vec<String>,
     /// What becomes unavailable.
     pub downtime: Vec<String>,
+    /// True if apps may also go down that the plan cannot name.
+    pub has_unknown_downtime: bool,
     /// What is deleted, or no longer served.
     pub data_loss: Vec<String>,
 }

@@ -204,6 +204,7 @@ impl Summary {
         for cluster in &self.kubernetes {
             let subject = if self.kubernetes.len() > 1 { cluster.name() } else { "Kubernetes" };
             overview.add(Some(subject), &cluster.changes, cluster.downtime.as_deref());
+            overview.has_unknown_downtime |= cluster.has_unknown_downtime();
         }
         overview.changes.extend(self.other_changes.clone());
         overview.changes.extend(self.held_back.iter().map(|line| format!("Held back: {line}")));

@@ -134,3 +134,16 @@ fn many_workers_share_one_column_of_the_rollout() {
     assert_eq!(page.matches("<th scope=\"col\" class=\"machine\">").count(), 1);
     assert_eq!(page.matches("<td class=\"machine joins\"").count(), 98);
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn comment_on_an_offline_upgrade_does_not_promise_that_apps_stay_up() {
+    let directory = copied_with_local_state();
+    let path = |name| directory.path().join(name);
+    fs::copy(recorded(KILLED).join("quorate.lock"), path("quorate.lock")).unwrap();
+    let main = fs::read_to_string(path("main.hcl")).unwrap();
+    fs::write(path("main.hcl"), main.replace("1.33.4", "1.34.3")).unwrap();
+    offline_plan(directory.path());
+    let comment = succeeds(directory.path(), &["show", "-markdown", "saved"]);
+    assert!(comment.contains("| Unknown for apps |"), "{comment}");
+}

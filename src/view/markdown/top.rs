@@ -28,12 +28,17 @@ pub fn render(clusters: &[Cluster<'_>]) -> String {
         let access = access_lines(cluster.summary.access());
         // Otherwise a cluster that stays available would share the downtime cell of others.
         let stays_available = cluster.overview.downtime.is_empty();
-        ((changes(cluster), access, stays_available), cluster)
+        let is_unknown = cluster.overview.has_unknown_downtime;
+        ((changes(cluster), access, stays_available, is_unknown), cluster)
     });
     let mut rows = Vec::new();
-    for ((changes, access, _), group) in grouped(keyed) {
+    for ((changes, access, _, is_unknown), group) in grouped(keyed) {
         let names: Vec<&str> = group.iter().map(|cluster| cluster.name).collect();
-        let downtime = merged_lines(group.clone(), |cluster| cluster.overview.downtime.clone());
+        let mut downtime = merged_lines(group.clone(), |cluster| cluster.overview.downtime.clone());
+        // A reviewer may read only this table, so it must not promise what the plan has not read.
+        if is_unknown {
+            downtime.push("Unknown for apps".to_owned());
+        }
         let mut row = vec![
             cell(&names),
             changes_cell(&changes),
