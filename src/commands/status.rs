@@ -26,7 +26,7 @@ use crate::process::context::{Context, Stop};
 use crate::process::exit::Exit;
 use crate::registry::registry;
 use crate::review::cluster_name;
-use crate::run::last_backup::LastBackup;
+use crate::run::last_backup::{LastBackup, only_on_machines};
 use crate::run::session::{peek, unfinished_restores};
 use crate::view::kubernetes as nodes;
 use crate::view::status::{
@@ -75,10 +75,13 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
     };
     let mut old_key = None;
     let mut local_backups = Vec::new();
+    let mut unprotected = Vec::new();
     if args.host.is_none() {
         let backend = backend::of_dir(context)?;
         old_key = signing::old_key_warning(&*backend)?;
-        if !backend.is_remote() {
+        if backend.is_remote() {
+            unprotected = only_on_machines(&state);
+        } else {
             local_backups = LastBackup::all(context, &state);
         }
     }
@@ -108,11 +111,14 @@ pub fn run(context: &mut Context, args: &StatusArgs) -> Result<Exit, Stop> {
         hashkv: args.hashkv,
         now,
     };
-    let Report { clusters, kubernetes, failed, mut findings, recommendations } =
+    let Report { clusters, kubernetes, failed, mut findings, mut recommendations } =
         with_hosts(None, async |hosts, _| Ok(report(hosts, request).await))?;
     findings.extend(old_key.map(|warning| Finding::warning("old_signing_key", warning)));
     let outdated = local_backups.iter().filter_map(|backup| backup.warning(now));
     findings.extend(outdated.map(|warning| Finding::warning("old_local_backup", warning)));
+    for advice in unprotected {
+        recommendations.push(Finding::recommendation("backups_only_on_hosts", advice));
+    }
     for error in &failed {
         let mut diagnostic = error.diagnostic();
         if let Some(name) = &args.host

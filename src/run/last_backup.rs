@@ -72,9 +72,35 @@ impl LastBackup {
     }
 }
 
+/// Warns of each cluster of a remote state that has no backup off its machines. With a local state,
+/// this computer would keep one, so moving the state ends that protection.
+pub fn only_on_machines(state: &State) -> Vec<Diagnostic> {
+    let warning = |cluster: RecordedCluster| {
+        let detail = format!(
+            "With a remote state, Quorate saves no backups on this computer. If the machines of {} \
+             were lost, all of its data would be lost with them.",
+            cluster_name(&cluster.addr.module)
+        );
+        let help = "Set `snapshots.s3` or `snapshots.copy`: see \
+                    docs/backup-and-restore.md#store-backups-in-s3.";
+        Diagnostic::warning("No backup leaves the machines", detail).help(help)
+    };
+    RecordedCluster::backed_up_here(state).into_iter().map(warning).collect()
+}
+
 #[cfg(test)]
 mod tests {
+    use quorate_engine::state::parse;
+
     use super::*;
+
+    #[test]
+    fn cluster_without_a_bucket_has_its_backups_only_on_its_machines() {
+        let recorded = include_bytes!("../../state-examples/0.1.0/quorate.state.json");
+        let warnings = only_on_machines(&parse(recorded, "").unwrap());
+        assert_eq!(warnings.len(), 1);
+        assert!(warnings[0].detail.contains("the machines of module.etcd"), "{warnings:?}");
+    }
 
     #[test]
     fn missing_backup_or_one_over_a_week_old_is_reported() {

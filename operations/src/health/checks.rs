@@ -47,6 +47,11 @@ impl Finding {
     pub fn warning(name: &'static str, diagnostic: Diagnostic) -> Finding {
         Finding { name, severity: Severity::Warning, member: None, diagnostic, witness: None }
     }
+
+    /// Like [`Finding::warning`], for advice that does not affect the exit status.
+    pub fn recommendation(name: &'static str, diagnostic: Diagnostic) -> Finding {
+        Finding { severity: Severity::Recommendation, ..Finding::warning(name, diagnostic) }
+    }
 }
 
 /// A function from the view of the clusters to findings.
