@@ -317,3 +317,19 @@ fn new_order(old: &Value, new: &Value) -> Option<String> {
         old != new && old.len() == new.len() && new.iter().all(|text| old.contains(text));
     is_reordered.then(|| format!("[{}] -> [{}]", old.join(", "), new.join(", ")))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_change_of_order_shows_both_lists() {
+        let list = |names: &[&str]| Value::tuple(names.iter().map(|name| Value::from(*name)));
+        let old = list(&["a", "b"]);
+        let reordered = new_order(&old, &list(&["b", "a"]));
+        assert_eq!(reordered.as_deref(), Some(r#"["a", "b"] -> ["b", "a"]"#));
+        for other in [&["a", "b"][..], &["b"], &["b", "c"], &["b", "a", "c"]] {
+            assert_eq!(new_order(&old, &list(other)), None, "{other:?}");
+        }
+    }
+}

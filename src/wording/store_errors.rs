@@ -61,7 +61,9 @@ pub fn state_failed(error: &StoreError) -> Diagnostic {
             Quorate::StatePush.with_all(["-force", "FILE"])
         )),
         StoreError::Io { .. } | StoreError::Backend { .. } | StoreError::Denied { .. } => {
-            Diagnostic::external("Cannot access the state", detail)
+            Diagnostic::external("Cannot access the state", detail).help(
+                "Fix that cause, and run the command again. The journal keeps any completed work.",
+            )
         }
         StoreError::ForeignContent { .. } => Diagnostic::external("Not a Quorate state", detail)
             .help(

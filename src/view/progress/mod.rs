@@ -323,7 +323,7 @@ impl Inner {
         self.reading = Some((since, now));
         let elapsed = seconds(now.saturating_duration_since(since));
         let names = some_of(&self.unanswered);
-        let text = format!("Still reading... [{elapsed} elapsed]: no reply from {names}");
+        let text = format!("Still reading... [{elapsed} elapsed]: waiting for {names}");
         self.screen.line(&clean(&text));
     }
 

@@ -117,7 +117,7 @@ fn slow_reading_names_the_hosts_that_have_not_replied() {
     progress.emit(Event::Read { host: host("cp1"), took: Duration::ZERO });
     at(20);
     let expected =
-        "cp0: Reading...\ncp1: Reading...\nStill reading... [10s elapsed]: no reply from cp1\n";
+        "cp0: Reading...\ncp1: Reading...\nStill reading... [10s elapsed]: waiting for cp1\n";
     assert_eq!(out.text(), expected);
 }
 

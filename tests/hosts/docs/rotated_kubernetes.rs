@@ -233,7 +233,7 @@ fn old_keys_are_removed(cluster: &mut SharedCluster) {
     let output =
         judge::keeps_serving(|| reader.follow("rotate-keys.md#step-3-remove-the-old-keys"));
     println!("{output}");
-    assert_contains(&output, "all 3 steps are done");
+    assert_contains(&output, "rotation has ended: only");
     assert_old_keys_are_useless();
     assert_callers_kept_working();
     reader.run("kubectl get nodes && quorate plan -detailed-exitcode && quorate status");

@@ -387,10 +387,11 @@ pub fn next_step(cluster: &Value, rotation: Option<&Value>) -> Option<Help> {
     Some(help!("{lead} is done. Next, {next} `{INPUT}`, and run `{}`.", Quorate::Apply))
 }
 
-/// Says what the rotation of a `kubeadm_cluster` has achieved, once it has no [`next_step`].
+/// Says what the rotation of a `kubeadm_cluster` has achieved, once it has no [`next_step`]. The
+/// state cannot tell step 3 from the undoing of step 1, so this is true of both.
 pub fn conclusion(cluster: &Value) -> Option<Help> {
-    let LastStep { before, .. } = LastStep::of(cluster).filter(|_| is_declared(cluster))?;
-    let old = before.last()?;
+    let LastStep { before, after, .. } = LastStep::of(cluster).filter(|_| is_declared(cluster))?;
+    let (old, current) = (before.last()?, after.first()?);
     let proof = if generations::has_private_keys(cluster, old) {
         format!(
             "The API servers and the kubelets that Quorate manages have rejected a certificate \
@@ -400,7 +401,7 @@ pub fn conclusion(cluster: &Value) -> Option<Help> {
         String::new()
     };
     Some(help!(
-        "{HEADLINE}: all 3 steps are done. {proof}A kubeconfig from before step 3 still trusts a \
-         server with the old CA, so have people save theirs once more."
+        "{HEADLINE} has ended: only {current} is trusted. {proof}An earlier kubeconfig can still \
+         trust a server with {old}, so have people save theirs once more."
     ))
 }
