@@ -60,15 +60,20 @@ def replace_member(cluster: Cluster, rng: Random) -> str | None:
 def rotate_ca(cluster: Cluster, rng: Random) -> str:
     """Takes the next of the three steps of a CA rotation."""
     configuration = cluster.configuration
-    issuing, *others = configuration.authorities
-    if not others:
-        # The number in the name tells the later steps which CA is the new one.
-        configuration.authorities = [issuing, f"ca-{_generation(issuing) + rng.randint(1, 9)}"]
-    elif _generation(issuing) < _generation(others[0]):
-        configuration.authorities = [*others, issuing]
-    else:
-        configuration.authorities = [issuing]
+    configuration.authorities = next_authorities(configuration.authorities, rng)
     return f"certificate_authorities = {configuration.authorities}"
+
+
+def next_authorities(authorities: list[str], rng: Random) -> list[str]:
+    """Returns `certificate_authorities` after the next step of a rotation."""
+    issuing, *others = authorities
+    if not others:
+        # The number in the name tells the later steps which CA is the new one. Its range is wide,
+        # because Kubernetes never trusts the name of a reverted step again.
+        return [issuing, f"ca-{_generation(issuing) + rng.randint(1, 9999)}"]
+    if _generation(issuing) < _generation(others[0]):
+        return [*others, issuing]
+    return [issuing]
 
 
 def user(cluster: Cluster, rng: Random) -> str | None:
@@ -144,6 +149,6 @@ def _spare_names(configuration: Configuration, rng: Random) -> list[str]:
 
 
 def _generation(authority: str) -> int:
-    if authority == "etcd-ca":
+    if authority in ("etcd-ca", "kubernetes-ca"):
         return 0
     return int(authority.removeprefix("ca-"))

@@ -16,7 +16,7 @@ START_SECONDS = 45
 
 
 class KubernetesCluster(Cluster):
-    """Three machines that are members and nodes, and at times a worker. Other hosts are off."""
+    """Three machines that are members and nodes, and at times workers. Other hosts are off."""
 
     configuration: KubernetesConfiguration
     workload: ApiClients
@@ -38,6 +38,11 @@ class KubernetesCluster(Cluster):
         self._remember_id()
         self.id_at_last_rewrite = self.id
         self.workload = ApiClients(self.serving_id, max_seconds)
+
+    def save_kubeconfig(self) -> None:
+        """Gives the clients new credentials, as users do after each step of a rotation."""
+        lab.run_script("workload", "login", self.configuration.hosts[0])
+        self.workload.reconnect()
 
     def reinstall(self, hosts: list[Host]) -> None:
         super().reinstall(hosts)

@@ -1,4 +1,5 @@
 """Judges a Kubernetes cluster, with kubectl and from the processes and files of its hosts."""
+import base64
 import re
 import time
 from collections.abc import Callable, Iterator
@@ -7,12 +8,14 @@ from pathlib import Path
 import lab
 from kubernetes import kubectl
 from kubernetes.cluster import KubernetesCluster
-from kubernetes.configuration import KubernetesConfiguration
+from kubernetes.configuration import REGISTRY, KubernetesConfiguration
 from kubernetes.operations import FATAL_FLAGS, HARMLESS_FLAGS
 from lab import Host
 from report import Anomaly
 
 NODES = "/api/v1/nodes"
+BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
+USER_BINDING_PREFIX = "quorate:user:"
 CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 ENCRYPTION_FILE = "/etc/kubernetes/encryption/config.yaml"
 # How long Kubernetes may take to settle after the last command, in seconds.
@@ -28,6 +31,8 @@ def anomalies(cluster: KubernetesCluster) -> Iterator[Anomaly]:
         ("wrong node", _nodes),
         ("unreadable Secret", _secrets),
         ("stale watcher", _watcher),
+        ("wrong access", _users),
+        ("wrong access", _trusted_authorities),
         ("differs from the configuration", _hosts),
     ]
     for kind, check in checks:
@@ -62,8 +67,13 @@ def judge_nodes(nodes: dict[str, dict], configuration: KubernetesConfiguration) 
         if version != f"v{configuration.release}":
             yield f"{name} runs kubelet {version}"
         max_pods = int(node["status"]["capacity"]["pods"])
-        if max_pods != configuration.kubelet.get("maxPods", 110):
+        is_pooled = name in configuration.pool
+        settings = configuration.kubelet | (configuration.pool_kubelet if is_pooled else {})
+        if max_pods != settings.get("maxPods", 110):
             yield f"{name} has maxPods = {max_pods}"
+        tier = node["metadata"]["labels"].get("tier")
+        if tier != (configuration.pool_labels["tier"] if is_pooled else None):
+            yield f"{name} has the tier {tier}"
 
 
 def _lasting(check: Check, cluster: KubernetesCluster) -> list[str]:
@@ -95,8 +105,40 @@ def _watcher(cluster: KubernetesCluster) -> Iterator[str]:
         yield f"{len(names)} objects, such as {names[0]}"
 
 
+def _users(cluster: KubernetesCluster) -> Iterator[str]:
+    roles = {
+        name.removeprefix(USER_BINDING_PREFIX): binding["roleRef"]["name"]
+        for name, binding in kubectl.objects(BINDINGS).items()
+        if name.startswith(USER_BINDING_PREFIX)
+    }
+    if roles != cluster.configuration.users:
+        yield f"the users are {roles}"
+
+
+def _trusted_authorities(cluster: KubernetesCluster) -> Iterator[str]:
+    configuration = cluster.configuration
+    bundles = {
+        name: host.path("/etc/kubernetes/pki/ca.crt").read_text()
+        for name, host in configuration.machines.items()
+    }
+    published = kubectl.get("/api/v1/namespaces/judge/configmaps/kube-root-ca.crt")
+    bundles["the app"] = published["data"]["ca.crt"]
+    certificates = {
+        name: frozenset(re.findall("BEGIN CERTIFICATE-+([^-]+)", bundle))
+        for name, bundle in bundles.items()
+    }
+    for name, trusted in certificates.items():
+        if len(trusted) != len(configuration.generations):
+            yield f"{name} trusts {len(trusted)} CAs"
+    if len(set(certificates.values())) != 1:
+        yield "the nodes and the app do not trust the same CAs"
+
+
 def _hosts(cluster: KubernetesCluster) -> Iterator[str]:
     configuration = cluster.configuration
+    for name, host in configuration.machines.items():
+        for difference in _runtime(configuration, host):
+            yield f"{name}: {difference}"
     for name, host in configuration.members.items():
         for difference in [*_member(cluster, host), *_control_plane(cluster, host)]:
             yield f"{name}: {difference}"
@@ -104,6 +146,22 @@ def _hosts(cluster: KubernetesCluster) -> Iterator[str]:
         for program in ("etcd", "kube-apiserver", "kube-proxy"):
             if host.is_on() and host.processes(program):
                 yield f"{host} has left, but runs {program}"
+
+
+def _runtime(configuration: KubernetesConfiguration, host: Host) -> Iterator[str]:
+    hosts_file = host.path(f"/etc/containerd/certs.d/{REGISTRY}/hosts.toml")
+    if configuration.registry_password:
+        login = base64.b64encode(f"nodes:{configuration.registry_password}".encode()).decode()
+        if login not in hosts_file.read_text():
+            yield "the registry has another password"
+    elif hosts_file.exists():
+        yield "the registry still has a password"
+    drop_in_files = host.path("/etc/containerd/conf.d").glob("*.toml")
+    drop_ins = "".join(file.read_text() for file in drop_in_files)
+    limits = [int(limit) for limit in re.findall(r"max_concurrent_downloads = (\d+)", drop_ins)]
+    declared = configuration.max_concurrent_downloads
+    if limits != ([declared] if declared else []):
+        yield f"containerd has max_concurrent_downloads = {limits}"
 
 
 def _member(cluster: KubernetesCluster, host: Host) -> Iterator[str]:

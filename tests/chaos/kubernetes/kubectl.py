@@ -1,4 +1,4 @@
-"""kubectl, with the kubeconfig from the first day of the cluster. A failure raises OSError."""
+"""kubectl, with a kubeconfig that only a rotation replaces. A failure raises OSError."""
 import contextlib
 import http.client
 import json
@@ -10,7 +10,7 @@ import lab
 from kubernetes.configuration import NEW_RELEASE
 from lab import Host
 
-# `tests/lab/workload deploy` saves it.
+# `tests/lab/workload login` saves it.
 KUBECONFIG = lab.DIRECTORY / "workload.kubeconfig"
 PROXY_SOCKET = lab.DIRECTORY / "kubectl.sock"
 

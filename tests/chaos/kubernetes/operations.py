@@ -12,7 +12,7 @@ from cluster import SetupError
 from configuration import MEMBER_NAMES
 from kubernetes import kubectl
 from kubernetes.cluster import KubernetesCluster
-from kubernetes.configuration import NEW_RELEASE
+from kubernetes.configuration import NEW_RELEASE, WORKER_NAMES
 from operations import Intent, Operation, after_loss, applying
 
 # For each component, a flag that is safe at any value from 100 to 250.
@@ -70,8 +70,59 @@ def rotate_key(cluster: KubernetesCluster, rng: Random) -> str:
     return f"encryption_keys = {configuration.encryption_keys}"
 
 
+def rotate_ca(cluster: KubernetesCluster, rng: Random) -> str:
+    """Takes the next of the three steps of docs/rotate-keys.md."""
+    configuration = cluster.configuration
+    signing = configuration.generations[0]
+    configuration.generations = changes.next_authorities(configuration.generations, rng)
+    if configuration.generations[0] != signing:
+        _restart_app()
+    return f"certificate_authorities of Kubernetes = {configuration.generations}"
+
+
+def user(cluster: KubernetesCluster, rng: Random) -> str:
+    """Adds a user, changes their role, or revokes them."""
+    users = cluster.configuration.users
+    current = users.pop("bob", None)
+    role = rng.choice([role for role in (None, "view", "edit") if role != current])
+    if role:
+        users["bob"] = role
+    return f"users = {users}"
+
+
+def runtime(cluster: KubernetesCluster, rng: Random) -> str:
+    """Changes the password of a registry, or a setting that restarts containerd."""
+    configuration = cluster.configuration
+    if rng.random() < 0.5:
+        configuration.registry_password = f"password-{rng.getrandbits(32)}"
+        return "a new password for the registry"
+    configuration.max_concurrent_downloads = rng.randint(4, 99)
+    return f"max_concurrent_downloads = {configuration.max_concurrent_downloads}"
+
+
+def pool(cluster: KubernetesCluster, rng: Random) -> str | None:
+    """Changes the pool's label or a setting of its kubelets, or moves a worker in or out."""
+    configuration = cluster.configuration
+    if not configuration.workers:
+        return None
+    if not configuration.pool or rng.random() < 0.3:
+        configuration.pooled ^= {rng.choice(sorted(configuration.workers))}
+        return f"the pool has {configuration.pool}"
+    if rng.random() < 0.5:
+        configuration.pool_labels["tier"] = f"web{rng.randint(0, 999)}"
+        return f"the pool's labels = {configuration.pool_labels}"
+    configuration.pool_kubelet["maxPods"] = rng.randint(30, 99)
+    return f"the pool's kubelets have {configuration.pool_kubelet}"
+
+
+def lose_state(cluster: KubernetesCluster, _rng: Random) -> Intent:
+    for file in cluster.workspace.directory.glob("quorate.state.json*"):
+        file.unlink()
+    return Intent(["state", "recover"], "the state is deleted")
+
+
 def upgrade(cluster: KubernetesCluster, _rng: Random) -> str | None:
-    if cluster.configuration.release == NEW_RELEASE:
+    if cluster.configuration.release == NEW_RELEASE or cluster.configuration.is_rotating:
         return None
     cluster.configuration.release = NEW_RELEASE
     cluster.run_or_fail(["init"])
@@ -102,15 +153,14 @@ def reinstall_machine(cluster: KubernetesCluster, rng: Random) -> Intent:
 
 
 def worker(cluster: KubernetesCluster, rng: Random) -> str | None:
-    """Adds a worker, or removes it."""
+    """Adds a worker, or removes one."""
     workers = cluster.configuration.workers
-    if workers:
-        name, host = workers.popitem()
-        return f"{name} on {host} leaves"
+    name = rng.choice(WORKER_NAMES)
+    if name in workers:
+        return f"{name} on {workers.pop(name)} leaves"
     host = _fresh_machine(cluster, rng)
     if host is None:
         return None
-    name = rng.choice(["w1", "w2"])
     workers[name] = host
     return f"{name} on {host} joins"
 
@@ -143,6 +193,11 @@ OPERATIONS = {
     "bad_setting": Operation(bad_setting, weight=2, steps=15),
     "renew": Operation(renew, weight=2, steps=20),
     "rotate_key": Operation(applying(rotate_key), weight=4, steps=40),
+    "rotate_ca": Operation(applying(rotate_ca), weight=3, steps=120),
+    "user": Operation(applying(user), weight=2, steps=2, visits_all_members=False),
+    "runtime": Operation(applying(runtime), weight=2, steps=20),
+    "pool": Operation(applying(pool), weight=3, steps=8, visits_all_members=False),
+    "lose_state": Operation(lose_state, weight=1.5, steps=1, visits_all_members=False),
     "upgrade": Operation(applying(upgrade), weight=2, steps=120),
     "reboot": Operation(reboot, weight=2.5, steps=12),
     "replace": Operation(applying(replace_machine), weight=2, steps=130, visits_all_members=False),
@@ -182,6 +237,15 @@ def _rewrite_secrets() -> None:
         kubectl.run("replace", "--validate=false", "-f", "-", stdin=secrets)
     except OSError as error:
         raise SetupError(f"cannot rewrite the Secrets: {error}") from error
+
+
+def _restart_app() -> None:
+    """Gives the app new pods, and waits until the old ones are gone."""
+    try:
+        kubectl.run("-n", "judge", "delete", "pods", "--all")
+    except OSError as error:
+        raise SetupError(f"cannot restart the app: {error}") from error
+    lab.run_script("workload", "settle", timeout=900)
 
 
 def _fresh_machine(cluster: KubernetesCluster, rng: Random) -> lab.Host | None:

@@ -39,6 +39,16 @@ class JudgeTest(unittest.TestCase):
         ]:
             self.assertEqual(list(judge_nodes(nodes, configuration)), expected)
 
+    def test_worker_has_the_label_and_the_settings_of_its_pool(self):
+        configuration = KubernetesConfiguration(
+            members={}, workers={"w1": Host(4)}, pool_kubelet={"maxPods": 30}
+        )
+        nodes = {"w1": node(label="other")}
+        faults = ["w1 has maxPods = 110", "w1 has the tier None"]
+        self.assertEqual(list(judge_nodes(nodes, configuration)), faults)
+        configuration.pooled.remove("w1")
+        self.assertEqual(list(judge_nodes(nodes, configuration)), [])
+
     def test_watcher_stays_stale_after_a_restore_until_its_watch_expires(self):
         informer = Informer()
         informer.load(collection(old="1"))

@@ -16,8 +16,9 @@ class KubernetesAdvisor(Advisor):
     def _without_advice(self, run: Run, plan: Run) -> Advice:
         if plan.status != REFUSED:
             return super()._without_advice(run, plan)
-        # An upgrade that a node has finished cannot be reverted.
-        if self._cluster.configuration.release != self._attempted.release:
+        # An upgrade that a node has finished cannot be reverted, nor can the removal of a CA.
+        now, attempted = self._cluster.configuration, self._attempted
+        if (now.release, now.generations) != (attempted.release, attempted.generations):
             self._cluster.configuration = self._attempted.copy()
             return Advice("go forward", ["apply"])
         # An upgrade and a join each need an apply without other changes.
@@ -31,7 +32,7 @@ class KubernetesTrial(Trial):
 
     advisor = KubernetesAdvisor
     second_changes_with_a_host_off = [operations.setting, changes.flag, changes.sans]
-    second_changes = [*second_changes_with_a_host_off, operations.worker]
+    second_changes = [*second_changes_with_a_host_off, operations.worker, operations.user]
     operations = operations.OPERATIONS
 
     _cluster: KubernetesCluster
@@ -53,6 +54,8 @@ class KubernetesTrial(Trial):
         # docs/reference/members.md: a restore rolls back kubeadm's ConfigMaps.
         if self._runs[-1].command == "restore" and self._restores_other_configuration():
             return False
+        if self._runs[-1].command == "state":
+            return self._runs[-1].succeeded
         return super()._last_run_promised_empty_plan()
 
     def _restores_other_configuration(self) -> bool:
@@ -60,6 +63,8 @@ class KubernetesTrial(Trial):
         return snapshot is not None and snapshot.configuration != self._cluster.configuration
 
     def _judge_cluster(self) -> None:
+        if self._cluster.configuration.generations != self._previous.generations:
+            self._cluster.save_kubeconfig()
         if self._restores_other_configuration():
             self._delete_restored_nodes()
         for anomaly in inspection.anomalies(self._cluster):

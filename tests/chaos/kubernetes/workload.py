@@ -62,6 +62,7 @@ class ApiClients(Workload):
 
     def __init__(self, serving_id: Callable[[], str | None], max_seconds: float):
         self._serving_id = serving_id
+        self._max_seconds = max_seconds
         self._proxy = kubectl.Proxy(max_seconds)
         self._informer = Informer()
         self._writing = threading.Lock()
@@ -70,6 +71,12 @@ class ApiClients(Workload):
     def stop(self) -> None:
         self._proxy.stop()
         super().stop()
+
+    def reconnect(self) -> None:
+        """Reads the kubeconfig again."""
+        with self._writing:
+            self._proxy.stop()
+            self._proxy = kubectl.Proxy(self._max_seconds)
 
     def stale_names(self) -> list[str]:
         """Returns the ConfigMaps about which the watcher is wrong."""
