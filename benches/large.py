@@ -335,6 +335,26 @@ def snapshot(cluster):
     file.unlink()
 
 
+def commands(cluster):
+    """The other commands that read or rewrite the whole database."""
+    def defrag_by_hand():
+        for n in sorted(MEMBERS, key=cluster.is_leader):
+            cluster.etcdctl(n, "--command-timeout=5m", "defrag")
+            cluster.until_healthy(n)
+
+    def verify_by_hand():
+        cluster.lab.scp(cluster.snapshot, f"h1:{DATA}/manual.db")
+        cluster.lab.on(1, f"cd {DATA}; {etcdutl_restore(1, 'manual.db', [1])}; rm -r manual*")
+
+    for command, by_hand in (
+        (["status", "-hashkv"], cluster.compare_data),
+        (["defrag", "-threshold=0", "-auto-approve"], defrag_by_hand),
+        (["snapshot", "verify", cluster.snapshot], verify_by_hand),
+    ):
+        manual = timed(by_hand)
+        yield ratio(f"`{command[0]} {command[1]}`", timed(cluster.quorate, *command), manual, 1.0)
+
+
 def restart(cluster):
     def by_hand():
         cluster.compare_data()
@@ -464,7 +484,7 @@ def memory(cluster):
     yield f"Peak memory ({command})", f"{peak:.0f} MB", "", "", "under 100 MB", peak < 100
 
 
-ROWS = (plan, snapshot, restart, replace, restore, slow_restore, survivor, memory)
+ROWS = (plan, snapshot, commands, restart, replace, restore, slow_restore, survivor, memory)
 ROWS = {row.__name__.replace("_", "-"): row for row in ROWS}
 
 

@@ -1,13 +1,13 @@
 #!/usr/bin/env python3
 """Measures how the cost of a plan and of its output formats grows with the number of workers.
 
-Usage: benches/workers.py [--sizes 100,1000] [--cases empty,create,kubelet,upgrade,simulated] [--runs N]
+Usage: benches/workers.py [--sizes 100,1000] [--cases empty,create,kubelet,upgrade,commands,simulated] [--runs N]
 
 Set QUORATE to use that binary instead of a release build. Needs faketime, and no lab.
 
 Copies a worker of state-examples/0.1.0-remote, and makes offline plans of the larger cluster. The
-case `simulated` runs `status`, a plan that reads every host, and an upgrade with a `max_unavailable`
-of 25% in the simulator, which Cargo builds.
+case `commands` runs the other commands that need no host. The case `simulated` runs `status`, a plan
+that reads every host, and an upgrade with a `max_unavailable` of 25% in the simulator, which Cargo builds.
 Reports the lowest CPU time (user plus system) and peak memory of the runs. Fails if a cost grows more than
 1.2 times as fast as the number of workers; see docs/internals/benchmarks.md.
 """
@@ -40,7 +40,8 @@ EDITS = {
     "kubelet": ("failCgroupV1 = false", "failCgroupV1 = false, maxPods = 200"),
     "upgrade": ('"1.33.4"', '"1.34.3"'),
 }
-CASES = ["empty", *EDITS, "simulated"]
+CASES = ["empty", *EDITS, "commands", "simulated"]
+COMMANDS = ["validate", "fmt", "graph", "output", "history", "show", "state list", "state pull"]
 FORMATS = {"text": [], "JSON": ["-json"], "Markdown": ["-markdown"], "HTML": ["-html"]}
 
 
@@ -140,6 +141,8 @@ def measure(quorate: str, case: str, size: int, runs: int) -> dict[str, Cost]:
     with tempfile.TemporaryDirectory() as name:
         directory = Path(name)
         write_cluster(directory, case, size)
+        if case == "commands":
+            return {command: lowest_cost([quorate, *command.split()], directory, runs) for command in COMMANDS}
         costs = {"plan": lowest_cost([quorate, "plan", "-offline", "-out=plan"], directory, runs)}
         changes = count_changes((directory / "output").read_text())
         changes_workers = changes >= size
@@ -167,7 +170,7 @@ def main() -> None:
     quorate = binary()
 
     too_costly = []
-    print(f"{'':18} {small:11} workers {large:11} workers  CPU ratio  memory ratio")
+    print(f"{'':20} {small:11} workers {large:11} workers  CPU ratio  memory ratio")
     for case in args.cases.split(","):
         small_costs = measure(quorate, case, small, args.runs)
         large_costs = measure(quorate, case, large, args.runs)
@@ -176,7 +179,7 @@ def main() -> None:
             # The simulator counts hundredths of a second.
             cpu = large_cost.seconds / max(small_cost.seconds, 0.01)
             memory = large_cost.mebibytes / small_cost.mebibytes
-            print(f"{case:9} {name:8} {small_cost} {large_cost} {cpu:10.1f} {memory:13.1f}", flush=True)
+            print(f"{case:9} {name:10} {small_cost} {large_cost} {cpu:10.1f} {memory:13.1f}", flush=True)
             if max(cpu, memory) > TOLERANCE * large / small:
                 too_costly.append(f"{case} ({name})")
     if too_costly:
