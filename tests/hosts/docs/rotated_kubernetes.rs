@@ -5,6 +5,7 @@
 use std::fs;
 
 use super::reader::{assert_contains, script};
+use super::running_apply::Apply;
 use super::shared_cluster::{Layout, SharedCluster};
 use crate::kubernetes::until;
 use crate::{judge, lab};
@@ -189,6 +190,17 @@ fn new_keys_are_trusted(cluster: &mut SharedCluster) {
     cluster.reader.run("quorate plan -detailed-exitcode");
 }
 
+/// Leaves h1 with an `admin.conf` that trusts only the new CA, while the others have the old one.
+fn kill_after_first_renewal(cluster: &SharedCluster) {
+    let certificate = || lab::on("h1", "cat /etc/kubernetes/pki/apiserver.crt");
+    let old = certificate();
+    let mut apply = Apply::begin(cluster);
+    apply.run_until(|_| certificate() != old);
+    apply.kill();
+    // The apply may already have repaired that file.
+    lab::on("h1", "kubeadm certs renew admin.conf");
+}
+
 fn new_keys_sign_while_a_worker_is_off(cluster: &mut SharedCluster) {
     const SECTION: &str = "rotate-keys.md#step-2-sign-with-the-new-keys";
     let reader = &mut cluster.reader;
@@ -205,6 +217,9 @@ fn new_keys_sign_while_a_worker_is_off(cluster: &mut SharedCluster) {
         judge::kubectl(&format!("-n {namespace} rollout status deploy,ds --timeout=240s"));
     }
 
+    kill_after_first_renewal(cluster);
+
+    let reader = &mut cluster.reader;
     lab::lab(&["off", "h5"]);
     judge::kubectl("wait node worker1 --for=condition=Ready=Unknown --timeout=120s");
     // An apply that leaves a host out exits with status 3.

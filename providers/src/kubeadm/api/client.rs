@@ -28,6 +28,7 @@ use crate::host::steps;
 use crate::kube_formats::kubeadm_config::{ExternalEtcd, Settings};
 use crate::kube_formats::pod::flag_in;
 use crate::kube_formats::yaml;
+use crate::kubeadm::spec::keys::CA;
 use crate::kubeadm::spec::local_etcd::LocalEtcd;
 use crate::kubeadm::spec::paths::{ADMIN_CONF, MANIFEST};
 
@@ -160,7 +161,11 @@ impl ClientCall {
             }
             _ => {}
         }
-        let client = match Client::of(caller).await? {
+        let client = match self {
+            ClientCall::ReadinessOf(_) => Client::for_other_nodes(caller).await?,
+            _ => Client::of(caller).await?,
+        };
+        let client = match client {
             Ok(client) => client,
             Err(why) => return Ok(Reply::Value(why.into())),
         };
@@ -224,6 +229,23 @@ impl Client<'_> {
         caller: &'c Caller,
         path: &str,
     ) -> Result<Result<Client<'c>, String>, WorldError> {
+        Client::trusting(caller, path, None).await
+    }
+
+    /// Like [`Client::of`], and also trusts the CAs in the node's `ca.crt`.
+    ///
+    /// A renewal by kubeadm leaves only the first CA in `admin.conf`. If a rotation is interrupted
+    /// there, the other API servers would seem to be down, and the repair would wait for them.
+    async fn for_other_nodes(caller: &Caller) -> Result<Result<Client<'_>, String>, WorldError> {
+        let cas = caller.read(&[CA]).await?.pop().flatten();
+        Client::trusting(caller, ADMIN_CONF, cas.as_deref()).await
+    }
+
+    async fn trusting<'c>(
+        caller: &'c Caller,
+        path: &str,
+        further_cas: Option<&[u8]>,
+    ) -> Result<Result<Client<'c>, String>, WorldError> {
         let (mut files, kubeconfig) =
             tokio::try_join!(caller.read(&[MANIFEST]), Kubeconfig::read(caller, path))?;
         let manifest = files.pop().flatten();
@@ -231,9 +253,12 @@ impl Client<'_> {
         let Some(socket) = manifest.and_then(socket_in) else {
             return Ok(Err(format!("{MANIFEST} has no valid --advertise-address")));
         };
-        let Some(kubeconfig) = kubeconfig else {
+        let Some(mut kubeconfig) = kubeconfig else {
             return Ok(Err(format!("{path} does not exist")));
         };
+        if let Some(cas) = further_cas {
+            kubeconfig.trust(cas);
+        }
         Ok(kubeconfig.client(caller).await.map(|tls| Client { caller, socket, tls }))
     }
 

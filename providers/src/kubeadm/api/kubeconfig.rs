@@ -39,6 +39,15 @@ impl Kubeconfig {
         self.document["users"][0]["user"]["client-certificate"].as_str()
     }
 
+    /// Also trusts these CAs, beside those that it embeds.
+    pub fn trust(&mut self, cas: &[u8]) {
+        let field = "/clusters/0/cluster/certificate-authority-data";
+        let Some(embedded) = self.document.pointer_mut(field) else { return };
+        let own = embedded.as_str().and_then(|text| BASE64_STANDARD.decode(text).ok());
+        let all = [&own.unwrap_or_default(), b"\n".as_slice(), cas].concat();
+        *embedded = BASE64_STANDARD.encode(all).into();
+    }
+
     /// Builds a TLS client, or says what is wrong with the files.
     pub async fn client(&self, caller: &Caller) -> Result<Arc<ClientConfig>, String> {
         let cluster = &self.document["clusters"][0]["cluster"];
