@@ -3,6 +3,8 @@
 The functions follow the conventions of the etcd modules `changes` and `operations`.
 """
 import dataclasses
+import re
+import time
 from random import Random
 
 import changes
@@ -15,6 +17,8 @@ from kubernetes.cluster import KubernetesCluster
 from kubernetes.configuration import NEW_RELEASE, WORKER_NAMES
 from operations import Intent, Operation, after_loss, applying
 
+RESTART_COMMAND = re.compile(r"kubectl (-n \S+ rollout restart .+)")
+RESTART_SECONDS = 300
 # For each component, a flag that is safe at any value from 100 to 250.
 HARMLESS_FLAGS = {
     "kube-apiserver": "max-requests-inflight",
@@ -76,7 +80,7 @@ def rotate_ca(cluster: KubernetesCluster, rng: Random) -> str:
     signing = configuration.generations[0]
     configuration.generations = changes.next_authorities(configuration.generations, rng)
     if configuration.generations[0] != signing:
-        _restart_app()
+        _restart_named_pods(cluster)
     return f"certificate_authorities of Kubernetes = {configuration.generations}"
 
 
@@ -239,13 +243,17 @@ def _rewrite_secrets() -> None:
         raise SetupError(f"cannot rewrite the Secrets: {error}") from error
 
 
-def _restart_app() -> None:
-    """Gives the app new pods, and waits until the old ones are gone."""
+def _restart_named_pods(cluster: KubernetesCluster) -> None:
+    """Runs the commands that the plan of step 2 prints, and waits until it names no pod."""
     try:
-        kubectl.run("-n", "judge", "delete", "pods", "--all")
+        for arguments in RESTART_COMMAND.findall(cluster.run(["plan"]).output):
+            kubectl.run(*arguments.split())
     except OSError as error:
-        raise SetupError(f"cannot restart the app: {error}") from error
-    lab.run_script("workload", "settle", timeout=900)
+        raise SetupError(f"cannot restart the pods: {error}") from error
+    deadline = time.monotonic() + RESTART_SECONDS
+    while RESTART_COMMAND.search(cluster.run(["plan"]).output):
+        if time.monotonic() > deadline:
+            raise SetupError("the plan still names pods that were restarted")
 
 
 def _fresh_machine(cluster: KubernetesCluster, rng: Random) -> lab.Host | None:
