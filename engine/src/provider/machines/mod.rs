@@ -225,8 +225,8 @@ impl MachineTurn {
 pub struct Protection {
     /// The number of the job's own steps that precede `before`.
     pub position: usize,
-    /// True if these steps are the whole job, because they already do what its own would.
-    pub replaces_own_steps: bool,
+    /// A step that the job no longer needs, because `cleanup` has it.
+    pub postponed: Option<Step>,
     /// The gates, the drain and the backups.
     pub before: Vec<Step>,
     /// The steps that verify the change.
@@ -242,9 +242,7 @@ pub struct Protection {
 impl Protection {
     /// Adds the steps to those of a job, and returns the rollback.
     pub fn surround(&self, steps: &mut Vec<Step>) -> Option<Rollback> {
-        if self.replaces_own_steps {
-            steps.clear();
-        }
+        steps.retain(|step| Some(step) != self.postponed.as_ref());
         let position = self.position.min(steps.len());
         steps.splice(position..position, self.before.iter().cloned());
         steps.extend(self.checks.iter().cloned());

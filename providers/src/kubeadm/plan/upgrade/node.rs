@@ -191,9 +191,10 @@ impl NodeUpgrade {
         let finish = UpgradeStage::Kubelet.end(host);
         let work = NodeWork { prepare, change, undo: Some(undo), finish, ..NodeWork::default() };
         let mut protection = guards.around(work);
-        // This reading is the job's only own step, which would run while the node is drained.
-        protection.cleanup.push(waits::read_again(&self.node));
-        protection.replaces_own_steps = true;
+        // The job's own reading would come before the change, and keep the node drained for longer.
+        let reading = waits::read_again(&self.node);
+        protection.cleanup.push(reading.clone());
+        protection.postponed = Some(reading);
         protection
     }
 
