@@ -96,7 +96,9 @@ mod tests {
 
     #[test]
     fn cluster_without_a_bucket_has_its_backups_only_on_its_machines() {
-        let recorded = include_bytes!("../../state-examples/0.1.0/quorate.state.json");
+        let with_bucket = include_bytes!("../../state-examples/0.1.0/quorate.state.json");
+        assert_eq!(only_on_machines(&parse(with_bucket, "").unwrap()), []);
+        let recorded = include_bytes!("../../state-examples/0.1.0-remote/state.json");
         let warnings = only_on_machines(&parse(recorded, "").unwrap());
         assert_eq!(warnings.len(), 1);
         assert!(warnings[0].detail.contains("the machines of module.etcd"), "{warnings:?}");
