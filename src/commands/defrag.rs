@@ -10,7 +10,7 @@ use quorate_operations::health::status::{ClusterStatus, MemberHost, clusters};
 use quorate_providers::etcd_api::alarm::Alarm;
 use quorate_transport::Hosts;
 
-use super::status::real_member_hosts;
+use super::members::real_member_hosts;
 use crate::args::LockArgs;
 use crate::backend::lock_state;
 use crate::hosts::with_hosts;

@@ -18,8 +18,8 @@ use quorate_providers::kubeadm::resource::user::{self, User};
 use quorate_providers::kubeadm::spec::user_name;
 use quorate_providers::kubeadm::{CLUSTER, recovery};
 
+use super::members::where_the_state_is;
 use super::snapshot::is_visible_to_git;
-use super::status::where_the_state_is;
 use crate::args::duration;
 use crate::backend::audit;
 use crate::files::atomic_file;

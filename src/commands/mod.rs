@@ -16,6 +16,7 @@ mod help;
 mod history;
 mod init;
 mod kubernetes;
+mod members;
 mod output;
 mod plan;
 mod restart;

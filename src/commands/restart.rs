@@ -92,7 +92,7 @@ fn run(context: &mut Context, args: &RestartArgs, reboot: Option<Reboot>) -> Res
     let command = request.command();
     let mut locked = lock_state(context, command, args.lock.lock_timeout)?;
     let cluster = find_cluster(locked.state(), &registry, args.target.as_slice())?;
-    super::status::real_member_hosts(locked.state())?;
+    super::members::real_member_hosts(locked.state())?;
     let outcome = with_hosts(context.held_lock(locked.lease()), async |hosts, interrupts| {
         let plan = rolling::plan(hosts, (locked.state(), &registry), &cluster, request, now).await;
         let mut plan = plan.map_err(|refusal| refusal.diagnostic)?;

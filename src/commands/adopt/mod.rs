@@ -15,7 +15,7 @@ use quorate_operations::adopt::{
 use super::init;
 use super::init::configuration::{common_user, create_file};
 use super::init::migrate::InitArgs;
-use super::status::ssh_host;
+use super::members::ssh_host;
 use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};

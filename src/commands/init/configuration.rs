@@ -24,7 +24,7 @@ use super::layout::{HARDENING, HARDENING_FILE, Layout, formatted};
 use super::machine::{MemberArg, SshHosts};
 use super::pod_network::{CNI_FILE, PodNetwork};
 use super::preparation::Preparation;
-use crate::commands::status::ssh_host;
+use crate::commands::members::ssh_host;
 use crate::hosts::with_hosts;
 use crate::keys::identity::now;
 use crate::process::context::{Context, Stop};

@@ -13,7 +13,7 @@ use quorate_providers::kubeadm::resource::readiness::NewNode;
 
 use super::machine::MemberArg;
 use super::pod_network::PodNetwork;
-use crate::commands::status::ssh_host;
+use crate::commands::members::ssh_host;
 use crate::process::context::Context;
 use crate::run::releases;
 

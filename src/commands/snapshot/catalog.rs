@@ -27,7 +27,7 @@ use super::access_key::access_key;
 use super::encrypted;
 use super::places::Places;
 use crate::commands::init;
-use crate::commands::status::members;
+use crate::commands::members::members;
 use crate::files::downloads;
 use crate::files::names::WORKING_DIR;
 use crate::keys::identity::{LocalIdentity, now};

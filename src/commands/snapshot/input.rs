@@ -14,7 +14,7 @@ use super::catalog::Catalog;
 use super::{encrypted, healthy_source};
 use crate::backend::audit;
 use crate::commands::init;
-use crate::commands::status::member_hosts;
+use crate::commands::members::member_hosts;
 use crate::files::names::WORKING_DIR;
 use crate::keys::identity::LocalIdentity;
 use crate::process::context::{Context, Stop};

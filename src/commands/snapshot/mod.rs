@@ -34,7 +34,7 @@ use quorate_providers::units::size;
 use quorate_transport::Hosts;
 
 use self::catalog::{Catalog, Fetched};
-use super::status::{member_hosts, members, ssh_host};
+use super::members::{member_hosts, members, ssh_host};
 use crate::backend::{audit, lock_state};
 use crate::files::downloads;
 use crate::hosts::with_hosts;
