@@ -24,9 +24,11 @@ before() { rm -rf "$LAB_DIR"/machines/work/{.quorate/*.json,result*,judge.export
 
 # Prints a row: row 'ARGUMENTS OF QUORATE' [SCRIPT OF THE MANUAL WAY]
 row() {
-  local arguments
+  local arguments ours
   read -ra arguments <<<"$1"
-  printf '%-46s %-28s' "$1" "$(timed "$quorate" "${arguments[@]}")"
+  # As an argument of printf, a failed command would not end the script.
+  ours=$(timed "$quorate" "${arguments[@]}")
+  printf '%-46s %-28s' "$1" "$ours"
   [ $# = 1 ] || timed bash -ec "$BY_HAND; $2"
   echo
 }
@@ -41,6 +43,7 @@ sshd_of_h1() {
 # Prints what a command starts on h1. sshd starts a login shell for each session.
 count() {
   before
+  : >"$work/strace.log"
   strace -f -e trace=execve -e signal=none -e status=successful -o "$work/programs" \
     -p "$(sshd_of_h1)" 2>"$work/strace.log" &
   until grep -q attached "$work/strace.log"; do kill -0 $! && sleep 0.1; done
@@ -51,6 +54,15 @@ count() {
     "$(grep -c execve "$work/programs")"
 }
 
+# `snapshot export` pulls kubeadm's etcd image, which the lab's registry lacks.
+add_etcd_image() {
+  export LAB_IMAGES=$work/images
+  mkdir -p "$LAB_IMAGES" "$work/etcd/tmp"
+  install -D -t "$work/etcd/usr/local/bin" "$(tests/lab/etcd)"/3.6.17/etcd{,ctl,utl}
+  tests/lab/mkimage.py "$work/etcd" "$LAB_IMAGES/etcd.tar" '' registry.k8s.io/etcd:3.6.5-0
+}
+
+add_etcd_image
 tests/lab/lab up 1 >/dev/null 2>&1
 eval "$(tests/lab/lab env)"
 tests/lab/machines up 3 >/dev/null 2>&1
@@ -87,7 +99,10 @@ row 'restart -auto-approve' 'for n in 1 2 3; do
     on $n systemctl restart etcd; until etcdctl $n endpoint health; do sleep 0.1; done
   done'
 
-for command in plan status; do echo "$command on one node: $(count "$quorate" $command)"; done
+for command in plan status; do
+  counts=$(count "$quorate" $command)
+  echo "$command on one node: $counts"
+done
 
 echo "one run each"
 runs=1
