@@ -445,14 +445,14 @@ def compare_restores(cluster, link):
 def restore(cluster):
     quorate, manual = compare_restores(cluster, contextlib.nullcontext)
     yield ratio("`restore`: API server downtime", quorate.api_downtime, manual.api_downtime, 1.3)
-    yield ratio("`restore`: until all members vote", quorate.seconds, manual.seconds, 1.1)
+    yield ratio("`restore`: the whole command", quorate.seconds, manual.seconds, 1.1)
 
 
 def slow_restore(cluster):
     quorate, manual = compare_restores(cluster, lambda: cluster.lab.uplink("200mbit"))
     name = "`restore` at 200 Mbit/s: API server downtime"
     yield ratio(name, quorate.api_downtime, manual.api_downtime, 1.3)
-    name = "`restore` at 200 Mbit/s: until all members vote"
+    name = "`restore` at 200 Mbit/s: the whole command"
     yield ratio(name, quorate.seconds, manual.seconds, 0.6)
 
 
