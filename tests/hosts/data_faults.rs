@@ -145,14 +145,25 @@ impl Backup {
         let mut backup = Backup { workspace, server, recipient, name: String::new() };
         // The configuration lists only a stranger, but the state's identity reads the backup too.
         backup.verify("latest").expect_exit(0);
-        backup.delete(&backup.server.names()[0]);
+        let empty = backup.keep_only_newest();
+        backup.delete(&empty);
 
-        lab::on("h1", "cp /var/backups/etcd/*.db /srv/stale.db");
+        lab::on("h1", &format!("cp /var/backups/etcd/{}.db /srv/stale.db", &empty[..21]));
         fill(&Client::new());
         backup.workspace.edit(STRANGER, &backup.recipient);
         backup.workspace.run(&APPLY).expect_exit(0);
-        backup.name = backup.server.names().remove(0);
+        backup.name = backup.keep_only_newest();
         backup
+    }
+
+    /// Deletes the older snapshots from the bucket, and returns the name of the newest. An apply
+    /// uploads two: one to test the job, and one with the state.
+    fn keep_only_newest(&self) -> String {
+        let mut names = self.server.names();
+        names.retain(|name| name.starts_with("etcd-"));
+        let newest = names.pop().unwrap();
+        names.iter().for_each(|name| self.delete(name));
+        newest
     }
 
     fn verify(&self, source: &str) -> Run {

@@ -76,6 +76,7 @@ fn cluster_is_rebuilt_from_a_bucket() {
     reader.reinstall(&["h1", "h2", "h3"]);
     reader.move_to_new_machine();
     let output: String = (0..3).map(|_| reader.step(section)).collect();
+    reader.leave(section);
     assert_contains(&output, "Restoring without a state");
     assert_contains(&output, "etcd gets a new CA");
     reader.assert_converged(&THREE);

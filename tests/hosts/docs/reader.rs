@@ -128,6 +128,11 @@ impl Reader {
         self.execute(&block)
     }
 
+    /// Leaves out the remaining blocks of a section that the test has already followed to its end.
+    pub fn leave(&mut self, section: &str) {
+        self.unfinished.remove(section).expect("the section has blocks left");
+    }
+
     /// Returns the blocks of a section as one script, for another machine.
     pub fn code_of(&self, section: &str) -> String {
         blocks_of(section).iter().map(|block| self.substitute(&block.text)).collect()
