@@ -156,11 +156,17 @@ impl Backup {
         backup
     }
 
+    /// Returns the sorted names of the snapshots in the bucket, which also has copies of the state.
+    fn snapshots(&self) -> Vec<String> {
+        let mut names = self.server.names();
+        names.retain(|name| name.starts_with("etcd-"));
+        names
+    }
+
     /// Deletes the older snapshots from the bucket, and returns the name of the newest. An apply
     /// uploads two: one to test the job, and one with the state.
     fn keep_only_newest(&self) -> String {
-        let mut names = self.server.names();
-        names.retain(|name| name.starts_with("etcd-"));
+        let mut names = self.snapshots();
         let newest = names.pop().unwrap();
         names.iter().for_each(|name| self.delete(name));
         newest
@@ -306,9 +312,9 @@ fn check_planted_objects(backup: &Backup, whole: &[u8]) {
 
     lab::on("h1", "touch -d '1 day' /var/backups/etcd/.last-upload");
     assert_prints(&backup.verify("latest").expect_exit(3), "Backups are missing");
-    let before = backup.server.names().len();
+    let before = backup.snapshots().len();
     lab::on("h1", JOB);
-    assert_eq!(backup.server.names().len(), before + 1, "an object has suppressed the upload");
+    assert_eq!(backup.snapshots().len(), before + 1, "an object has suppressed the upload");
 }
 
 /// The writer of the bucket controls every date but the one in the state. Quorate does not read the
