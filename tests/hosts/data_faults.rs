@@ -341,7 +341,8 @@ fn check_known_objects(backup: &Backup, whole: &[u8]) {
     assert_prints(&verified, "does not show who wrote it");
     let state = fs::read(workspace.work().join("quorate.state.json")).unwrap();
     let known = quorate_engine::state::parse(&state, "state").unwrap().known_backups;
-    let urls: Vec<&String> = known.iter().map(|known| &known.url).collect();
+    // The first is the object that `Backup::new` has verified.
+    let urls: Vec<&String> = known.iter().skip(1).map(|known| &known.url).collect();
     assert_eq!(urls, [&genuine, &backdated], "each run records one object, with the current time");
 
     println!("FAULT in the bucket: a known object is overwritten");
