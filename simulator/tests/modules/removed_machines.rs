@@ -206,6 +206,25 @@ async fn reverted_removal_revokes_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn machine_that_never_got_its_member_loses_its_certificate() {
+    for is_lost in [false, true] {
+        let cluster = Cluster::of(3).await;
+        let member = r#"module.etcd.etcd_service.member["infra3"]"#.parse().unwrap();
+        let options = PlanOptions { extent: Extent::Except(vec![member]), ..Default::default() };
+        cluster.bench.apply_completely(&config(&ALL[..4], ""), options).await;
+        let serials = cluster.bench.serials_of("infra3");
+        assert_eq!(serials.len(), 1);
+        if is_lost {
+            cluster.power_off("infra3");
+        }
+        let original = config(&ALL[..3], "");
+        cluster.bench.apply(&original).await;
+        assert_eq!(cluster.simulation.revoked_everywhere(), Some(serials));
+        assert_eq!(cluster.simulation.locked_out_by_revocation(), BTreeSet::new());
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn targeted_removal_is_completed_by_the_next_apply() {
     let cluster = Cluster::of(3).await;
     let smaller = config(&ALL[1..3], "");

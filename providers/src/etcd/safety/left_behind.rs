@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_engine::addr::{InstanceAddr, Key, ModuleInstance};
+use quorate_engine::addr::{ConfigAddr, InstanceAddr, Key, ModuleInstance};
 use quorate_engine::plan::{ScheduledObject, ScheduledPlan};
 use quorate_engine::provider::revocations::{
     RecordedCertificates, Revocation, Revocations, SERIAL,
@@ -13,7 +13,7 @@ use quorate_engine::value::Value;
 use quorate_engine::world::Host;
 
 use super::model::{EXTERNAL_ETCD, Index, Model};
-use super::process::{Setup, is_for_api_server};
+use super::process::{Setup, is_for_api_server, is_on};
 use crate::etcd::topology::clients::is_member;
 use crate::host::files;
 use crate::tls::bundle;
@@ -52,6 +52,8 @@ struct Cluster<'p> {
     leaving: Vec<Setup<'p>>,
     /// How the members and the API servers run after the plan.
     planned: Vec<Setup<'p>>,
+    /// The blocks that have the members' own certificates.
+    member_blocks: BTreeSet<ConfigAddr>,
     /// The CA bundles of the members, before and after the plan.
     bundles: Vec<&'p str>,
     /// True if the configuration has the cluster's API servers, or has had them until this plan.
@@ -148,6 +150,17 @@ fn former_objects(
     former
 }
 
+/// Returns the blocks of the certificates that `members` present after a plan.
+fn presented_blocks(plan: &ScheduledPlan<'_>, members: &[Setup<'_>]) -> BTreeSet<ConfigAddr> {
+    let mut blocks = BTreeSet::new();
+    for object in plan.objects.iter().filter(|object| object.kind() == CERTIFICATE) {
+        if object.after.is_some_and(|after| members.iter().any(|member| member.presents(after))) {
+            blocks.insert(object.addr.config());
+        }
+    }
+    blocks
+}
+
 impl<'p> Candidate<'p> {
     fn of(
         plan: &ScheduledPlan<'_>,
@@ -199,6 +212,8 @@ impl<'p> Cluster<'p> {
             let setups = leaving.iter().chain(&planned);
             let bundles = setups.filter_map(|setup| setup.loaded_bundle).collect();
 
+            let member_blocks = presented_blocks(plan, &planned);
+
             let mut has_api_servers = false;
             for model in models {
                 if model.observed.members.keys().any(|member| member.module == *module) {
@@ -206,7 +221,14 @@ impl<'p> Cluster<'p> {
                 }
                 planned.extend(model.api_servers().filter_map(|server| server.planned.clone()));
             }
-            clusters.push(Cluster { module, leaving, planned, bundles, has_api_servers });
+            clusters.push(Cluster {
+                module,
+                leaving,
+                planned,
+                member_blocks,
+                bundles,
+                has_api_servers,
+            });
         }
         clusters
     }
@@ -224,12 +246,25 @@ impl<'p> Cluster<'p> {
         if self.leaving.iter().any(|member| member.presents(certificate)) {
             return true;
         }
+        if self.is_of_abandoned_machine(candidate) {
+            return true;
+        }
         // The object goes on with a new certificate, on this machine or on another.
         let is_reissued = candidate.fate == Fate::Vanished || candidate.object.apply.is_some();
         let mut members = self.planned.iter();
         is_reissued
             && candidate.object.addr.module == *self.module
             && candidate.object.after.is_some_and(|after| members.any(|it| it.presents(after)))
+    }
+
+    /// Returns true if a machine got a member's certificate, but leaves the configuration without a
+    /// member, as after an apply that stopped early. It may have kept a copy of the key.
+    fn is_of_abandoned_machine(&self, candidate: &Candidate<'_>) -> bool {
+        let addr = candidate.object.addr;
+        let is_for_member =
+            addr.module == *self.module && self.member_blocks.contains(&addr.config());
+        let stays = self.planned.iter().any(|setup| is_on(Some(candidate.recorded), &setup.host));
+        is_for_member && !stays && candidate.fate != Fate::Untouched
     }
 
     fn is_needed(&self, certificate: &Value) -> bool {
