@@ -107,7 +107,8 @@ fn blocked_move_error(obstacles: &[&Obstacle]) -> Diagnostic {
         rows(files.iter().map(|(host, path)| format!("  - {host}: {path}")))
     );
     let help = "If nothing on that host uses them, as after an adopted member has left it, move them \
-                aside and plan again. Otherwise, choose another host or path.";
+                aside and plan again. If a member of this cluster already runs there, leave them, \
+                and use the newest state. Otherwise, choose another host or path.";
     Diagnostic::error("Files already exist", detail).help(help).next(NextStep::MoveAside { files })
 }
 

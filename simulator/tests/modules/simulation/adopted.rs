@@ -85,11 +85,13 @@ impl Run {
     pub async fn adopt(&mut self, ca_key: Option<String>) -> Result<(), String> {
         self.log("the state is lost, and the cluster is adopted");
         let mut found = self.discover_cluster().await;
+        let mut was_member_removed = false;
         while let Err(refused) = &found
             && let Some(NextStep::RemoveMember { id }) = refused.next_step::<NextStep>()
             && !self.simulation.runs_anywhere(id)
         {
             self.simulation.remove_by_hand(id);
+            was_member_removed = true;
             found = self.discover_cluster().await;
         }
         let differ = [
@@ -127,9 +129,11 @@ impl Run {
         self.has_unmanaged_binaries.set(true);
         let (started, steps) = (self.simulation.started(), self.steps());
         let result = self.apply(Default::default(), FOREVER).await?;
+        // Managed API servers must drop the endpoint of a member that was removed by hand.
+        let are_endpoints_outdated = was_member_removed && !goal.control_planes.is_empty();
         if result.status != ApplyStatus::Complete
             || self.simulation.started() != started
-            || self.steps() != steps
+            || (self.steps() != steps && !are_endpoints_outdated)
         {
             return Err(format!("adoption changed a host | {}", text(&result.diagnostics)));
         }

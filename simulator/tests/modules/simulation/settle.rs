@@ -377,6 +377,13 @@ impl Run {
                 };
             }
             NextStep::MoveAside { files } => {
+                // The advice is for files that nothing uses. The other state may have put a member
+                // there.
+                let running = self.simulation.running();
+                let has_member = files.iter().any(|(host, _)| running.contains_key(host.as_str()));
+                if self.has_diverged_states && has_member {
+                    return Ok(false);
+                }
                 for (host, path) in files {
                     let host: usize = host.trim_start_matches('h').parse().unwrap();
                     self.hosts[host].world().files.remove(path);
