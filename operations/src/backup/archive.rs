@@ -5,9 +5,12 @@
 
 use std::fs::File;
 use std::io::{self, Write};
+use std::num::NonZero;
 use std::os::unix::fs::FileExt as _;
+use std::thread;
 
 use flate2::{Compression, GzBuilder};
+use futures_util::{StreamExt as _, stream};
 use quorate_providers::seal::Sealer;
 
 use super::manifest::Manifest;
@@ -19,8 +22,11 @@ pub const SUFFIX: &str = ".db.gz.age";
 /// The start of a file in age's binary format. (c2sp.org/age, "Header")
 const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 
-/// How many bytes are compressed between two chances to interrupt.
+/// How many bytes one thread compresses at a time.
 const CHUNK_SIZE: usize = 1 << 20;
+
+/// Bounds the memory on a computer with many cores. Encryption, on one thread, is the limit then.
+const MAX_THREADS: usize = 16;
 
 /// The parts of a name of the form `KIND-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,7 +60,10 @@ pub fn is_encrypted(file: &File) -> bool {
     file.read_exact_at(&mut head, 0).is_ok() && head == AGE_MAGIC
 }
 
-/// Compresses and encrypts a snapshot. Dropping the future stops the work.
+/// Compresses a snapshot on all cores, and encrypts it. Dropping the future stops the work.
+///
+/// Each chunk becomes a gzip member of its own, and the first one has the manifest. A series of
+/// members is a valid gzip file. (RFC 1952, 2.2)
 ///
 /// # Errors
 /// Fails if the snapshot cannot be read, or `output` cannot be written.
@@ -64,14 +73,35 @@ pub async fn write(
     sealer: &Sealer,
     output: impl Write,
 ) -> io::Result<()> {
-    let header = GzBuilder::new().comment(serde_json::to_vec(manifest)?);
-    let mut compressor = header.write(sealer.encrypt(output)?, Compression::fast());
-    let mut chunk = vec![0; CHUNK_SIZE];
-    for offset in (0..snapshot.size).step_by(CHUNK_SIZE) {
-        let length = (snapshot.size - offset).min(CHUNK_SIZE as u64) as usize;
-        snapshot.file().read_exact_at(&mut chunk[..length], offset)?;
-        compressor.write_all(&chunk[..length])?;
-        tokio::task::yield_now().await;
+    let mut first_header = Some(GzBuilder::new().comment(serde_json::to_vec(manifest)?));
+    let members = (0..snapshot.size).step_by(CHUNK_SIZE).map(|offset| {
+        let header = first_header.take().unwrap_or_default();
+        gzip_member(snapshot, offset, header)
+    });
+    let cores = thread::available_parallelism().map_or(1, NonZero::get);
+    // One more than the cores, so that none is idle while this thread encrypts.
+    let mut members = stream::iter(members).buffered(cores.min(MAX_THREADS) + 1);
+
+    let mut encryptor = sealer.encrypt(output)?;
+    while let Some(member) = members.next().await {
+        encryptor.write_all(&member?)?;
     }
-    compressor.finish()?.finish()?.flush()
+    encryptor.finish()?.flush()
+}
+
+/// Compresses the chunk at `offset` on another thread.
+async fn gzip_member(
+    snapshot: &OpenSnapshot,
+    offset: u64,
+    header: GzBuilder,
+) -> io::Result<Vec<u8>> {
+    let length = (snapshot.size - offset).min(CHUNK_SIZE as u64) as usize;
+    let mut chunk = vec![0; length];
+    snapshot.file().read_exact_at(&mut chunk, offset)?;
+    let compress = move || {
+        let mut compressor = header.write(Vec::new(), Compression::fast());
+        compressor.write_all(&chunk)?;
+        compressor.finish()
+    };
+    tokio::task::spawn_blocking(compress).await?
 }

@@ -228,7 +228,11 @@ mod tests {
         }
 
         async fn save(&self, now: i64, precedes_upgrade: bool) -> PathBuf {
-            let snapshot = &OpenSnapshot::at(SNAPSHOT.as_ref(), IfDamaged::Refuse).unwrap();
+            self.save_file(SNAPSHOT.as_ref(), now, precedes_upgrade).await
+        }
+
+        async fn save_file(&self, path: &Path, now: i64, precedes_upgrade: bool) -> PathBuf {
+            let snapshot = &OpenSnapshot::at(path, IfDamaged::Refuse).unwrap();
             let backup =
                 NewBackup { snapshot, hash: Some(HASH), now, precedes_upgrade, owner: "me" };
             let sealer = Sealer::for_recipients(self.identity.recipients()).unwrap();
@@ -259,6 +263,26 @@ mod tests {
         assert_eq!(manifest.sha256, quorate_engine::digest::sha256_hex(&content));
         assert_eq!(manifest.hashkv, Some(HASH));
         assert!(computer.dir.belongs_to("me") && !computer.dir.belongs_to("another"));
+    }
+
+    #[tokio::test]
+    async fn backup_of_many_chunks_keeps_their_order() {
+        let computer = Computer::new();
+        // A database may end with unused pages. These differ from each other.
+        let mut database = fs::read(SNAPSHOT).unwrap();
+        database.truncate(database.len() - 32);
+        database.extend((0..1300_u32).flat_map(|page| page.to_le_bytes().repeat(1024)));
+        let original = computer.root.path().join("large.db");
+        fs::write(&original, &database).unwrap();
+        let path = computer.save_file(&original, 60, false).await;
+
+        let file = File::open(&path).unwrap();
+        let source = SnapshotSource::File(path);
+        let (manifest, plain) = download::decrypt(&source, file, &computer.identity).unwrap();
+        let mut content = Vec::new();
+        download::copy(&source, plain, &mut content).unwrap();
+        assert!(content == database);
+        assert_eq!(manifest.sha256, quorate_engine::digest::sha256_hex(&content));
     }
 
     #[tokio::test]
