@@ -26,7 +26,7 @@ use quorate_providers::etcd::runner::throwaway_ca::ThrowawayCa;
 use quorate_providers::etcd::runner::{self, Binaries, sandbox, systemd};
 use quorate_providers::etcd::topology::exchange::{ask_one, in_one_round_trip};
 use quorate_providers::etcd_api::view::metric;
-use quorate_providers::etcd_api::{Call, DataHash};
+use quorate_providers::etcd_api::{Call, DataHash, key_count};
 use quorate_providers::host::files::{self, WantedFile, private_dir};
 use quorate_providers::host::{steps, unit};
 use quorate_providers::units::size;
@@ -71,8 +71,8 @@ pub struct Verification {
 pub struct Restored {
     /// The revision.
     pub revision: u64,
-    /// The number of keys.
-    pub keys: u64,
+    /// The number of keys. `None` if etcd did not say, as when the snapshot's users lack Quorate.
+    pub keys: Option<u64>,
     /// Why its keys could not be compared with those of a majority. `None` if they are the same.
     pub unconfirmed: Option<String>,
 }
@@ -232,7 +232,11 @@ impl Verification {
         expected: Option<DataHash>,
         started: Instant,
     ) -> Result<Restored, WorldError> {
-        let (revision, keys) = self.count(hosts, started).await?;
+        let revision = self.wait_for_revision(hosts, started).await?;
+        // The metric of the keys would also count the entry that `restore` adds to bump the
+        // revision.
+        let query = self.ca.credentials().ask(&self.host, Call::KeyCount, CLIENT_URL).query;
+        let keys = key_count(Some(&ask_one(hosts, &self.host, query).await?)).ok();
         let Some(expected) = expected else {
             let why = "It has no hash that a majority of the members has confirmed.";
             return Ok(Restored { revision, keys, unconfirmed: Some(why.to_owned()) });
@@ -251,7 +255,11 @@ impl Verification {
         Ok(Restored { revision, keys, unconfirmed })
     }
 
-    async fn count(&self, hosts: &dyn Look, started: Instant) -> Result<(u64, u64), WorldError> {
+    async fn wait_for_revision(
+        &self,
+        hosts: &dyn Look,
+        started: Instant,
+    ) -> Result<u64, WorldError> {
         let metrics = self.ca.credentials().ask(&self.host, Call::Metrics, CLIENT_URL).query;
         let unit = Query::Unit { name: UNIT.to_owned() };
         let deadline = Instant::now() + scaled(TIMEOUT);
@@ -260,12 +268,8 @@ impl Verification {
                 (ask(metrics.clone()), ask(unit.clone()))
             });
             let (metrics, unit) = both.await?;
-            let count = |name| metric(Some(&metrics), name).map(|count| count as u64);
-            let revision = count("etcd_debugging_mvcc_current_revision");
-            if let Some(revision) = revision
-                && let Some(keys) = count("etcd_debugging_mvcc_keys_total")
-            {
-                return Ok((revision, keys));
+            if let Some(revision) = metric(Some(&metrics), "etcd_debugging_mvcc_current_revision") {
+                return Ok(revision as u64);
             }
             let is_running = matches!(unit, Reply::Unit(unit) if unit.active.starts_with("activ"));
             if !is_running {

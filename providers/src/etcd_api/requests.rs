@@ -61,6 +61,8 @@ pub enum Call {
     KubeadmConfig,
     /// The keys under which the API servers of Kubernetes announce their addresses.
     ApiServers,
+    /// The number of keys that a client can read.
+    KeyCount,
     /// The linearizable member list, which requires quorum.
     Members,
     /// The member's local copy of the member list, which may be stale.
@@ -229,6 +231,13 @@ impl Call {
                 range_end: format!("{API_SERVER_LEASES}0").into(),
                 ..Default::default()
             }),
+            // This range is all keys. The count in the response ignores the limit.
+            Call::KeyCount => Rpc::Range(pb::RangeRequest {
+                key: vec![0],
+                range_end: vec![0],
+                limit: 1,
+                keys_only: true,
+            }),
             Call::Members => Rpc::MemberList(pb::MemberListRequest { linearizable: true }),
             Call::LocalMembers => Rpc::MemberList(pb::MemberListRequest { linearizable: false }),
             Call::HashKv { revision } => {
@@ -274,6 +283,14 @@ pub fn status(reply: Option<&Reply>) -> Result<Status, String> {
 /// The request failed.
 pub fn has_key(reply: Option<&Reply>) -> Result<bool, String> {
     read(reply).map(|range: pb::RangeResponse| range.count > 0)
+}
+
+/// Parses the response to [`Call::KeyCount`].
+///
+/// # Errors
+/// The request failed.
+pub fn key_count(reply: Option<&Reply>) -> Result<u64, String> {
+    read(reply).map(|range: pb::RangeResponse| unsigned(range.count))
 }
 
 /// Parses the response to [`Call::ApiServers`].

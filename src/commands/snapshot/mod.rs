@@ -358,7 +358,8 @@ fn print_dating(context: &mut Context, dating: Dating) -> std::io::Result<()> {
 
 fn print_verdict(context: &mut Context, restored: Restored) -> Result<Exit, Stop> {
     let Restored { revision, keys, unconfirmed } = restored;
-    context.ui.line(format_args!("The snapshot restores: revision {revision}, {keys} keys."))?;
+    let keys = keys.map(|keys| format!(", {keys} keys")).unwrap_or_default();
+    context.ui.line(format_args!("The snapshot restores: revision {revision}{keys}."))?;
     match unconfirmed {
         None => {
             context.ui.line("Proven undamaged: its keys match the hash that was saved with it.")?;
@@ -457,7 +458,7 @@ mod tests {
 
     #[test]
     fn only_a_failure_or_a_confirmed_snapshot_with_data_is_recorded() {
-        let restored = |unconfirmed| Ok(Restored { revision: 1, keys: 0, unconfirmed });
+        let restored = |unconfirmed| Ok(Restored { revision: 1, keys: None, unconfirmed });
         let failed = || Err(Stop::from(Diagnostic::error("Snapshot does not restore", "")));
         for (case, result, precedes_kubernetes, expected) in [
             ("confirmed", restored(None), false, true),

@@ -23,6 +23,10 @@ fn snapshots_are_scheduled_verified_and_restored() {
     reader.assert_converged(&THREE);
     assert_eq!(reader.value("later"), "");
 
+    // The entry that has bumped the revision is no key.
+    reader.run("quorate snapshot save ~/restored.db");
+    assert_contains(&reader.run("quorate snapshot verify ~/restored.db"), ", 1 keys.");
+
     // A snapshot job that fails is an error of its own.
     reader.configure("etcd", "snapshots = { copy = \"test -e /etc/target-is-up\" }");
     let output = reader.run_expecting("quorate restore ~/etcd.db", 3);
