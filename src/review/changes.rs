@@ -72,7 +72,8 @@ pub fn changes(
 
     let member_hosts: BTreeSet<&str> =
         members.iter().filter_map(|member| host_of(member)).collect();
-    for ((kind, text), hosts) in grouped(changes_by_host(objects, members, comparisons)) {
+    let by_host = changes_by_host(objects, members, comparisons, is_complete);
+    for ((kind, text), hosts) in grouped(by_host) {
         let hosts: BTreeSet<&str> = hosts.into_iter().flatten().collect();
         if hosts.is_empty() || hosts == member_hosts {
             changes.push((kind, text));
@@ -97,6 +98,7 @@ fn changes_by_host<'a>(
     objects: &[&'a PlannedObject],
     members: &[&'a PlannedObject],
     comparisons: &[&Comparison<'a>],
+    is_complete: bool,
 ) -> Vec<(Described, Option<&'a str>)> {
     let mut changes = Vec::new();
     // Everything on the host of a member that comes or goes is part of that change.
@@ -129,7 +131,9 @@ fn changes_by_host<'a>(
         if object.is_unchanged() || joining_or_leaving_hosts.contains(&host) {
             continue;
         }
-        if let Some(change) = of_object(object) {
+        if is_complete && is_list_without_member(object, members) {
+            changes.push(((Other, "Remove etcd's files, which no member uses".to_owned()), host));
+        } else if let Some(change) = of_object(object) {
             changes.push((change, host));
         }
         // The same step may revert drift and apply a change of the configuration.
@@ -138,6 +142,15 @@ fn changes_by_host<'a>(
         }
     }
     changes
+}
+
+/// Returns true for the deletion of the revocation list from a machine whose member has never
+/// joined, or has left in an earlier apply. The other files of that member go with it.
+fn is_list_without_member(object: &PlannedObject, members: &[&PlannedObject]) -> bool {
+    ResourceType::of(&object.addr) == PkiCrl
+        && is_removed(object)
+        && !object.change.steps().is_empty()
+        && members.iter().all(|member| host_of(member) != host_of(object))
 }
 
 /// The drift of a resumed change is mostly that change, so it is only listed above the summary.

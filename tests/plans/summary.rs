@@ -7,7 +7,7 @@ use quorate::wording::invocation::Invocation;
 use quorate_engine::config_graph::build;
 use quorate_engine::plan::{Plan, saved};
 use quorate_engine::prepare::offline;
-use quorate_engine::scope::Goal;
+use quorate_engine::scope::{Extent, Goal, PlanOptions};
 use quorate_engine::world::Op;
 use regex::Regex;
 use serde_json::Value as Json;
@@ -198,4 +198,20 @@ impl Applied {
         }
         Ok(saved)
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn machine_that_never_got_its_member_is_said_to_lose_its_files() {
+    let applied =
+        Applied::new("etcd-systemd", &format!("{ETCD}revoke_on_removal = true"), "").await;
+    let larger = applied.hcl(r#"members = merge(local.three, { infra3 = "10.0.0.9" })"#, "");
+    let member = r#"module.this.etcd_service.member["infra3"]"#.parse().unwrap();
+    let options = PlanOptions { extent: Extent::Except(vec![member]), ..PlanOptions::default() };
+    let run = applied.cluster.run(&larger, options, NOW, true).await;
+    assert!(run.outcome.unwrap().is_complete());
+
+    let text = applied.review("").await.unwrap().text;
+    assert!(text.contains("Remove etcd's files, which no member uses (on infra3)"), "{text}");
+    assert!(text.contains("certificates of infra3 are revoked"), "{text}");
+    assert!(!text.contains("Change the list"), "{text}");
 }
