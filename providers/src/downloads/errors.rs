@@ -20,8 +20,8 @@ pub(super) fn not_locked(release: &Release, artifact: Artifact) -> Diagnostic {
         }
     };
     Diagnostic::error(summary, detail).help(help!(
-        "Run \"{}\" without -input=false, and commit {LOCK_FILE}. If the module's inputs come from \
-         -var or -var-file, set them for that command as QUORATE_VAR_name.",
+        "Run \"{}\", and commit {LOCK_FILE}. With -input=false, that command adds no checksum. If \
+         the module's inputs come from -var or -var-file, set them for it as QUORATE_VAR_name.",
         Quorate::Init
     ))
 }
