@@ -25,7 +25,7 @@ const AGE_MAGIC: &[u8] = b"age-encryption.org/";
 /// How many bytes one thread compresses at a time.
 const CHUNK_SIZE: usize = 1 << 20;
 
-/// Bounds the memory on a computer with many cores. Encryption, on one thread, is the limit then.
+/// Bounds the memory on a computer with many cores, because each thread holds a chunk.
 const MAX_THREADS: usize = 16;
 
 /// The parts of a name of the form `KIND-TIME-CLUSTER_ID-rREVISION.db.gz.age`.
