@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorate_engine::diag::{Diagnostic, Diagnostics, NextStep};
 use quorate_engine::provider::Env as _;
-use quorate_engine::world::Host;
+use quorate_engine::world::{Host, Op};
 use quorate_operations::adopt::{RunningCluster, RunningMember, discover};
 use quorate_providers::modules::Runner;
 
@@ -127,19 +127,25 @@ impl Run {
         };
         self.desired = adopted_config(&cluster, &goal);
         self.has_unmanaged_binaries.set(true);
-        let (started, steps) = (self.simulation.started(), self.steps());
-        let result = self.apply(Default::default(), FOREVER).await?;
         // Managed API servers must drop the endpoint of a member that was removed by hand.
-        let are_endpoints_outdated = was_member_removed && !goal.control_planes.is_empty();
+        let is_unexpected = |op: &Op| !(was_member_removed && sets_etcd_endpoints(op));
+        let started = self.simulation.started();
+        let steps = self.count_steps(is_unexpected);
+        let result = self.apply(Default::default(), FOREVER).await?;
         if result.status != ApplyStatus::Complete
             || self.simulation.started() != started
-            || (self.steps() != steps && !are_endpoints_outdated)
+            || self.count_steps(is_unexpected) != steps
         {
             return Err(format!("adoption changed a host | {}", text(&result.diagnostics)));
         }
         self.desired.blocks.clear();
         self.applied = Some(self.desired.clone());
         self.manage_again(previous).await
+    }
+
+    fn count_steps(&self, counts: impl Fn(&Op) -> bool) -> usize {
+        let hosts = self.hosts.iter();
+        hosts.map(|host| host.world().done.iter().filter(|op| counts(op)).count()).sum()
     }
 
     /// Returns the optional inputs that `adopt` finds in the members' flags and certificates.
@@ -192,6 +198,12 @@ impl Run {
         }
         discover(&*self.bench.hosts, &seed_hosts, &resolve_host).await
     }
+}
+
+/// Returns true for a step that tells an API server or kubeadm where the members are.
+fn sets_etcd_endpoints(op: &Op) -> bool {
+    let text = op.to_string();
+    text.contains("and with --etcd-servers=") || text.contains("as the external etcd")
 }
 
 /// Returns the configuration that `quorate adopt` writes.
